@@ -163,9 +163,9 @@ class Files(unittest.TestCase):
         self.refused("does not exist", load, GERMAN, "auto_detect off")
         self.refused("only for reading", db.execute, "COPY INTO 'out.csv' FROM air WITH (decimal_separator ',')")
 
-    def test_an_error_names_file_line_column_and_what_is_kept(self):
+    def test_an_error_names_file_line_and_column(self):
         bad = CLEAN.replace("ok", '"o\nk"').replace("1300", "1x")
-        self.refused(r'file "\d+.csv/1".*"1x", column n.*line 4.*2 rows are kept', load, [CLEAN, bad])
+        self.refused(r'file "\d+.csv/1".*"1x", column n.*line 4', load, [CLEAN, bad])
         self.refused(r'file "\d+.csv/1".*"1x".*column n, line 4', declared, [CLEAN, bad])
         self.refused('"time".*line 4', load, CLEAN + ",a,1,1,x")
 

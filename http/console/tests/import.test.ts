@@ -152,16 +152,16 @@ test("a failed import leaves no new table, and can skip the row that it failed a
   await user.leave();
 });
 
-test("a failed import into an existing table says exactly what it stored", async () => {
+test("a failed import into an existing table stores nothing", async () => {
   await server.sql("CREATE TABLE notes (value DOUBLE, note STRING, TAGS(room))");
   const user = await open();
-  // The server stores each 4 MiB as it comes.
+  // More than the 4 MiB that the server reads at a time.
   await user.drop("notes.csv", endingBadly(2500));
   await user.click("Existing table");
   await user.sees(/rows to load/);
   await user.click("Import");
-  const [, line] = /stored: rows up to line (\d+) are kept/.exec(await user.role("alert").textContent());
-  assert.deepEqual(await server.sql("SELECT count(*) + 1 FROM notes"), [[line]]);
+  await user.sees("Nothing was stored.");
+  assert.deepEqual(await server.sql("SELECT count(*) FROM notes"), [["0"]]);
   await user.leave();
 });
 
@@ -204,7 +204,7 @@ test("an answer that a proxy cuts off is no success, of an import or of a query"
   await user.sees(/rows? to load/);
   await user.page.route(/\/import\?(?!.*preview)/, (route) => route.fulfill({ body: '{"progress": {"rows": 1}}\n' }));
   await user.click("Import");
-  await user.sees("The answer was lost, so some rows may be stored.");
+  await user.sees("The answer was lost, so the file may be stored.");
   await user.visit("Query");
   const body = '{"columns": [{"name": "n", "type": "text"}]}\n{"rows": [["1"]]}\n';
   await user.page.route(/\/script\?.*read_only=false/, (route) => route.fulfill({ body }));

@@ -114,6 +114,11 @@ fn generated_writes_get_the_answers_of_the_release() {
 }
 
 #[test]
+fn an_insert_or_a_load_stores_all_rows_or_none() {
+    crate::clients::unittest("writes/all_or_nothing.py", &[]);
+}
+
+#[test]
 fn a_default_goes_only_into_new_rows_of_a_series_table() {
     crate::clients::unittest("writes/defaults.py", &[]);
 }
@@ -136,4 +141,9 @@ fn batches_of_drivers_get_the_answers_of_postgresql() {
 #[test]
 fn one_writer_wins_each_key_and_none_harms_its_group() {
     crate::clients::unittest("writes/racing_keys.py", &["Keys", "Groups", "OrdinaryTables"]);
+}
+
+#[test]
+fn sequences_rise_in_the_order_of_the_calls_on_all_nodes() {
+    crate::clients::unittest("writes/sequence_order.py", &["ThreeNodes"]);
 }

@@ -40,8 +40,6 @@ export const job = signal<Job | undefined>(undefined);
 export const ending = signal<Ending | undefined>(undefined);
 
 const NOTHING = "Nothing was stored.";
-/** The end of a hint, where the server says which rows of a failed load it has stored. */
-const KEPT = /(?:^|; )([^;]* are kept.*)/;
 /** Line protocol is sent in pieces of about this size. */
 const PIECE_BYTES = 4 << 20;
 
@@ -75,11 +73,8 @@ async function run(work: (tenant: string) => Promise<Ending>): Promise<void> {
 /** Says what a load that failed has left in a table that existed before. */
 function storedAfter({ failure, wasSent }: UploadAnswer): string {
   if (wasSent && failure?.isUnanswered)
-    return "The answer was lost, so some rows may be stored. In a table with a key, importing the file again makes no duplicates.";
-  const kept = KEPT.exec(failure?.hint ?? "")?.[1];
-  if (kept) return `A part of the file was stored: ${kept}.`;
-  const isOfFile = /^(22|23|42|0A|28|3F)/.test(failure?.sqlstate ?? "") && !failure?.message.includes(" are kept");
-  return !wasSent || isOfFile ? NOTHING : "The load was interrupted, so some rows may be stored.";
+    return "The answer was lost, so the file may be stored. In a table with a key, importing it again makes no duplicates.";
+  return failure?.sqlstate === "40003" ? "The load was interrupted, so the file may be stored." : NOTHING;
 }
 
 /** Returns undefined if the user may not read the table. */
@@ -96,7 +91,6 @@ async function dropAgain(full: string, tenant: string, answer: UploadAnswer, fai
       failure,
       notices: answer.notices,
     };
-  failure.hint = failure.hint?.replace(KEPT, "") || undefined;
   return { stored: `${NOTHING} The new table was dropped again.`, failure, notices: [] };
 }
 
@@ -110,7 +104,7 @@ export function importTable(files: Files, { table, create, parameters }: TableIm
     let total = 0;
     for (const [at, file] of files.entries()) {
       const report = (progress: Progress): void => {
-        // A table that existed would keep an unknown part of the file.
+        // A table that existed might still get the file.
         const cancel = create !== undefined || progress.phase === "sending" ? () => stopper.abort() : undefined;
         job.value = { progress, cancel, file: files.length > 1 ? `File ${at + 1} of ${files.length}` : undefined };
       };

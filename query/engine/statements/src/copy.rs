@@ -91,7 +91,7 @@ pub(crate) async fn copy(
         return Ok(Output::CopyIn(Box::new(CopyIn(Destination::Ordinary(Box::new(copy)), locks))));
     }
     let (database, table) = session.user_table(&name)?;
-    transaction::begin_load(session, &table)?;
+    transaction::begin_load(session)?;
     let locks = session.keep_until_commit(locks);
     let target = Target::new(database, table, &names, WriteContext::of(session))?;
     session.check(Need::insert(target.object()))?;

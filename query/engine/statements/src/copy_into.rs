@@ -53,8 +53,9 @@ pub(crate) async fn copy_from(
     let _locks = match &copy.what {
         CopyIntoWhat::Table { table, .. } => {
             let locks = crate::table_locks::lock_loaded(session, table).await?;
-            if let Ok((_, table)) = session.user_table(table) {
-                transaction::begin_load(session, &table)?;
+            // The loader of other kinds of table begins its own transaction.
+            if table_named(session, table).is_none() {
+                transaction::begin_load(session)?;
             }
             Some(session.keep_until_commit(locks))
         }

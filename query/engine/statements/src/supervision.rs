@@ -68,6 +68,7 @@ impl Supervision {
             token,
             timeout,
             waits: AtomicBool::new(false),
+            has_sent_rows: AtomicBool::new(false),
             copy: OnceLock::new(),
             progress: OnceLock::new(),
             start_ns: session.database().now_ns(),
@@ -93,7 +94,20 @@ impl Supervision {
         counted: Option<Counted>,
         work: BoxFuture<'_, Result<T>>,
     ) -> Result<T> {
-        self.run_until_stopped(counted, work).await.inspect_err(|_| self.running.outcome.fail())
+        self.run_until_stopped(counted, work).await.map_err(|error| {
+            self.running.outcome.fail();
+            self.with_unknown_outcome(error)
+        })
+    }
+
+    /// Turns a cancel or a timeout into 40003 if the statement's rows were already on their way.
+    fn with_unknown_outcome(&self, error: Error) -> Error {
+        let has_sent_rows = self.running.has_sent_rows.load(Ordering::Acquire);
+        if !has_sent_rows || error.sqlstate != sqlstate::QUERY_CANCELED {
+            return error;
+        }
+        Error::new(sqlstate::STATEMENT_COMPLETION_UNKNOWN, error.message)
+            .hint("the rows may be stored: look at them before you repeat the statement")
     }
 
     async fn run_until_stopped<T>(

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
+use cluster::Consistency;
 use datafusion::sql::sqlparser::ast;
 use futures::future::BoxFuture;
-use model::TableSchema;
 use sql::statement::sources::SourceAction;
 use sql::statement::{CopyIntoWhat, Definition, Modes, Savepoint, Statement};
 use values::error::{Error, Result};
@@ -290,17 +290,15 @@ pub fn check_not_failed(session: &Session, statement: &Statement) -> Result<()> 
     Err(Error::new("25P02", message))
 }
 
-/// Makes a COPY into a table without a key a transaction: repeating a part of it would store rows twice.
-pub(crate) fn begin_load(session: &Session, table: &TableSchema) -> Result<()> {
-    if !table.keyless || session.is_in_block() {
+/// Makes a COPY into a series table a transaction, so that it stores all rows or none. A commit
+/// needs majorities, so a session that has given those up stores its rows as they come.
+pub(crate) fn begin_load(session: &Session) -> Result<()> {
+    let is_weak = matches!(session.consistency(), Consistency::One | Consistency::Any);
+    if is_weak || session.is_in_block() {
         return Ok(());
     }
     session.begin_implicit();
-    session.start_holding()?;
-    if let Some(held) = session.held() {
-        held.mark_as_load();
-    }
-    Ok(())
+    session.start_holding()
 }
 
 pub(crate) fn set_local(session: &Session, name: &str, value: Option<&str>) -> Result<()> {

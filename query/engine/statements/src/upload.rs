@@ -146,7 +146,7 @@ impl Upload {
     /// Loads the file into a table, or previews that.
     ///
     /// # Errors
-    /// As COPY INTO; the hint says which rows were stored.
+    /// As COPY INTO.
     pub fn load<'a>(&'a self, target: &'a UploadTarget) -> BoxFuture<'a, Result<Output>> {
         let session = &self.session;
         let mut copy = self.statement(vec![target.table.clone()], target.columns.clone());

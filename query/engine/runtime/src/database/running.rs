@@ -44,6 +44,8 @@ pub struct Running {
     pub timeout: Option<Duration>,
     /// Whether it waits for new buckets.
     pub waits: AtomicBool,
+    /// Whether it has sent a write that may be applied even if the statement is stopped.
+    pub has_sent_rows: AtomicBool,
     /// How far it is, where it copies rows.
     pub copy: OnceLock<Arc<CopyProgress>>,
     /// How far it is, where it is a backup or a restore.

@@ -273,9 +273,7 @@ impl ChunkDrop {
         session.submit_all(notes.into_iter().map(Command::Expiry).collect()).await?;
         let change = RowChange::Expire { table, times: self.removed_times() };
         let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
-        holder
-            .add(vec![UncommittedChange { database, change }], &catalog, session.consistency())
-            .map(drop)
+        holder.add(vec![UncommittedChange { database, change }], &catalog, session.consistency())
     }
 }
 

@@ -110,13 +110,11 @@ pub(super) fn attempt<'a>(
 /// Adds the delete of rows, by series and time, to the open transaction. The caller checks privileges.
 pub fn hold_deletes(session: &Session, target: &Target, rows: Vec<Points>) -> Result<()> {
     let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
-    holder
-        .add(
-            deletes(target.database.id, rows),
-            &session.database().catalog(),
-            session.consistency(),
-        )
-        .map(drop)
+    holder.add(
+        deletes(target.database.id, rows),
+        &session.database().catalog(),
+        session.consistency(),
+    )
 }
 
 /// Runs the UPDATE that fills a new column. In a transaction it also covers the rows that others add until COMMIT.

@@ -1,6 +1,7 @@
 //! COPY: rows from a client, rows to a client, in PostgreSQL's text, csv and binary formats.
 //!
-//! COPY FROM into a series table stores each 4 MiB as it comes: a bad row ends it and says up to which line rows are kept.
+//! COPY FROM into a series table hands each 4 MiB to its transaction, which stores all rows or none.
+//! With `consistency` `one` or `any` it has no transaction, and stores them as they come.
 
 pub mod batches;
 
@@ -30,7 +31,7 @@ use crate::write::points::{RowsBuilder, Target, store};
 use runtime::database::running::{CopyProgress, Running};
 
 /// Rows are stored each time they take so many bytes.
-const COMMIT_BYTES: usize = 4 << 20;
+const PART_BYTES: usize = 4 << 20;
 /// The same within the hour that clocks repeat, whose rows are told apart only within one batch.
 const REPEATED_HOUR_BYTES: usize = 32 << 20;
 
@@ -96,8 +97,6 @@ pub struct SeriesCopy {
     pub(crate) replaced: Arc<Mutex<ReplacedRows>>,
     /// Parsing goes on while the rows before are stored.
     storing: Option<JoinHandle<Result<()>>>,
-    stored_lines: u64,
-    lines_under_way: u64,
     rows: u64,
     progress: Option<Arc<CopyProgress>>,
     /// Kept, so that the statement is told of while rows come.
@@ -146,7 +145,7 @@ impl CopyIn {
     /// Takes the next bytes, which may end anywhere.
     ///
     /// # Errors
-    /// A bad row, with its line and column and the line up to which rows are kept.
+    /// A bad row, with its line and column.
     pub fn push<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>> {
         as_piece(self.running(), self.take(bytes))
     }
@@ -228,8 +227,6 @@ impl SeriesCopy {
             builder: RowsBuilder::new(target),
             replaced: Arc::default(),
             storing: None,
-            stored_lines: 0,
-            lines_under_way: 0,
             rows: 0,
             progress: None,
             running: None,
@@ -284,7 +281,7 @@ impl SeriesCopy {
         self.running.as_ref().map_or(Ok(()), |running| running.check())?;
         let fed = self.decoder.input().end();
         self.drain(fed).await?;
-        self.commit().await?;
+        self.store_gathered().await?;
         self.settle().await?;
         let mut report = self.decoder.report();
         report.notices.extend(self.builder.cells().clock_notice());
@@ -297,36 +294,33 @@ impl SeriesCopy {
 
     async fn drain(&mut self, fed: intake::Result<()>) -> Result<()> {
         if let Err(error) = fed {
-            return Err(self.refused(error.into()).await);
+            return self.settle().await.and(Err(error.into()));
         }
         loop {
             match next_row(&mut self.decoder, &mut self.builder) {
                 Ok(true) => self.rows += 1,
                 Ok(false) => return Ok(()),
-                Err(error) => return Err(self.refused(error).await),
+                // No task may go on storing rows after the statement has failed.
+                Err(error) => return self.settle().await.and(Err(error)),
             }
             if is_due(self.builder.bytes(), &mut self.builder) {
-                self.commit().await?;
+                self.store_gathered().await?;
             }
         }
     }
 
     /// Begins to store what was gathered, once what came before it is stored.
-    async fn commit(&mut self) -> Result<()> {
+    async fn store_gathered(&mut self) -> Result<()> {
         self.settle().await?;
         if self.builder.rows() == 0 {
             return Ok(());
         }
-        let points = self.builder.finish(self.session.database().now_ns());
-        if points.as_ref().is_ok_and(Vec::is_empty) {
+        let points = self.builder.finish(self.session.database().now_ns())?;
+        if points.is_empty() {
             return Ok(());
         }
-        points.iter().flatten().for_each(|points| self.replaced.lock().add(points));
-        if let Err(error) = async { self.begin_storing(points?).await }.await {
-            return Err(self.refused(error).await);
-        }
-        self.lines_under_way = self.decoder.lines();
-        Ok(())
+        points.iter().for_each(|points| self.replaced.lock().add(points));
+        self.begin_storing(points).await
     }
 
     async fn begin_storing(&mut self, mut points: Vec<model::Points>) -> Result<()> {
@@ -350,26 +344,8 @@ impl SeriesCopy {
     async fn settle(&mut self) -> Result<()> {
         if let Some(storing) = self.storing.take() {
             storing.await.map_err(Error::internal)??;
-            if !self.builder.target().intake.holds_rows() {
-                self.stored_lines = self.lines_under_way;
-            }
         }
         Ok(())
-    }
-
-    /// Adds to an error what is kept.
-    async fn refused(&mut self, error: Error) -> Error {
-        if let Err(worse) = self.settle().await {
-            return worse;
-        }
-        with_kept(
-            error,
-            &match self.stored_lines {
-                0 if self.remarks.is_none() => "no row of this file is kept".to_owned(),
-                0 => "no row is kept".to_owned(),
-                line => format!("rows up to line {line} are kept"),
-            },
-        )
     }
 }
 
@@ -383,7 +359,7 @@ impl CopyOut {
 /// Returns whether gathered rows of so many bytes are to be stored. `last` has the last of them.
 #[inline]
 pub(crate) fn is_due(bytes: usize, last: &mut RowsBuilder) -> bool {
-    bytes >= COMMIT_BYTES && (bytes >= REPEATED_HOUR_BYTES || !last.cells().ends_in_repeated_hour())
+    bytes >= PART_BYTES && (bytes >= REPEATED_HOUR_BYTES || !last.cells().ends_in_repeated_hour())
 }
 
 /// Returns the zone of a target's local times, unless it is UTC.
@@ -414,10 +390,4 @@ pub(crate) fn next_row(decoder: &mut Decoder, builder: &mut RowsBuilder) -> Resu
         builder.end_row();
     }
     Ok(has_row)
-}
-
-/// Adds to the remedy of an error what was stored before it.
-pub(crate) fn with_kept(mut error: Error, kept: &str) -> Error {
-    let remedy = error.hint.take();
-    error.hint(remedy.map_or_else(|| kept.to_owned(), |remedy| format!("{remedy}; {kept}")))
 }

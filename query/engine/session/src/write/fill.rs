@@ -35,5 +35,5 @@ pub fn hold(session: &Session, table: &TableSchema, fill: Fill) -> Result<()> {
     let holder = session.holder().ok_or_else(|| Error::internal("no transaction is open"))?;
     let change = RowChange::Fill { table: table.id, fill };
     let change = UncommittedChange { database: table.database, change };
-    holder.add(vec![change], &session.database().catalog(), session.consistency()).map(drop)
+    holder.add(vec![change], &session.database().catalog(), session.consistency())
 }

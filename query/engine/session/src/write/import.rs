@@ -1,7 +1,7 @@
 //! COPY INTO a table: the rows of files, one file after another in the order of their names.
 //!
-//! Rows are stored as they are read. A row with the same tags and time as one that is there replaces it, so
-//! that a statement that failed half way is simply run again.
+//! The rows of all files go into one transaction. A row replaces an earlier one with the same tags
+//! and time.
 
 pub(crate) mod batches;
 pub(crate) mod json_lines;
@@ -24,7 +24,7 @@ use values::error::{Error, Result};
 
 use crate::state::Session;
 use crate::state::notice::{Notice, Remarks};
-use crate::write::copy::{SeriesCopy, local_clock, with_kept};
+use crate::write::copy::{SeriesCopy, local_clock};
 use crate::write::defaults::Defaults;
 use crate::write::import::open::{InputFile, OpenFile};
 use crate::write::import::preview::FirstValues;
@@ -60,25 +60,7 @@ impl Import {
                 let mut report = Report::new(self.form.reading.clone());
                 let loaded = self.file(file, &to, &mut report).await;
                 remarks.tell(report);
-                rows += loaded.map_err(|error| {
-                    let error = in_file(error, &file.location);
-                    if let Some(held) = self
-                        .session
-                        .held()
-                        .filter(|held| held.loaded_rows() > 0 && !held.changes().is_empty())
-                    {
-                        return with_kept(
-                            error,
-                            &format!(
-                                "of all files, the first {} rows are kept",
-                                held.loaded_rows()
-                            ),
-                        );
-                    }
-                    self.with_kept(error, rows, |rows| {
-                        format!("from the files before this one, {rows} rows are kept")
-                    })
-                })?;
+                rows += loaded.map_err(|error| in_file(error, &file.location))?;
             }
             remarks.finish();
             let replaced = self.replaced.lock().warning();
@@ -173,13 +155,5 @@ impl Import {
         make_buckets(self.session.database(), target, &points).await?;
         let count = self.session.system.insert_counter(&points);
         super::omitted::store(&self.session, target, points).await.map(|()| count())
-    }
-
-    /// Adds to an error how much was stored before it, if anything was.
-    fn with_kept(&self, error: Error, stored: u64, describe: fn(u64) -> String) -> Error {
-        if stored == 0 || self.preview.is_some() || WriteContext::of(&self.session).holds_rows() {
-            return error;
-        }
-        with_kept(error, &describe(stored))
     }
 }

@@ -18,7 +18,6 @@ use writer::{
 };
 
 use crate::state::Session;
-use crate::state::transaction::held::LOAD_BYTES_MAX;
 use crate::write::bind::{BoundStatement, Triggers, bind_checked};
 use crate::write::commit::commit;
 use crate::write::conflict::{Proposal, action_of};
@@ -29,6 +28,8 @@ use crate::write::ordinary::{Writing, atomically, check_points};
 use crate::write::points::Target;
 use crate::write::returned::{ChangedRows, rows_of};
 
+/// Beyond this size, a blind INSERT ... SELECT stores its rows as they come, in a transaction.
+const UNSTREAMED_BYTES_MAX: usize = 128 << 20;
 /// The rows of a large INSERT ... SELECT go into its transaction each time they take so many bytes.
 const PART_BYTES: usize = 4 << 20;
 
@@ -70,7 +71,7 @@ pub(super) async fn insert(
     let writing = Writing::of(session);
     let ctx = &Context { batch, ..writing.series_context() };
     let mut rows = run.new_rows(ctx)?;
-    rows.gather(&target, session.now_ns(), LOAD_BYTES_MAX).await?;
+    rows.gather(&target, session.now_ns(), UNSTREAMED_BYTES_MAX).await?;
     if !rows.source.is_done() {
         if bound.write.returning.is_none()
             && !bound.write.target.has_rules()

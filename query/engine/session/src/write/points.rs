@@ -1,14 +1,15 @@
 //! Columns of rows to points, and points to the cluster. INSERT and COPY both end here.
 
-use std::sync::{Arc, Weak};
+mod storing;
 
-use cluster::{Consistency, RowChanges, Transaction};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use cluster::Consistency;
 use datafusion::arrow::array::{
     Array, ArrayRef, AsArray, StringArray, TimestampNanosecondArray, new_null_array,
 };
 use datafusion::common::ScalarValue;
-use execution::storage_error::storage_error;
-use futures::future::BoxFuture;
 use intake::declared::spelling;
 use intake::rows::Rows;
 use intake::series::{RowSeries, SeriesKeys};
@@ -17,20 +18,19 @@ use model::points::{POINTS_ROWS_MAX, PointsColumn, array_bytes};
 use model::schema::TIME_ZONE;
 use model::time::{DAY_NS, Span, exact_span};
 use model::{Column, ColumnKind, Points, TableSchema, TimeRange};
-use runtime::database::row_changes::points_bytes;
 use values::error::{Error, Result, nearest};
 use values::floats::with_one_nan;
 use values::geometry;
 use values::time_zone::Zone;
 use writer::{Clock, in_column, series_cast};
 
+pub use self::storing::store;
 use crate::state::Session;
-use crate::state::transaction::held::{Holder, LOAD_BYTES_MAX, check_unaltered, writes};
+use crate::state::transaction::held::Holder;
 use crate::write::defaults::Defaults;
 use model::calendar::Calendar;
 use runtime::access::Object;
 use runtime::database::QueryRuntime;
-use runtime::database::commit_groups::{self, Append, KeyRule, Outcome};
 use runtime::database::quotas::Admission;
 use runtime::database::running::Running;
 use runtime::database::threads::beside_the_network;
@@ -58,6 +58,8 @@ pub struct WriteContext {
     pub admission: Option<Admission>,
     /// What is waited for.
     pub consistency: Consistency,
+    /// How long it waits for a change lock; `None` is for ever.
+    pub lock_timeout: Option<Duration>,
     /// The statement that writes.
     pub running: Weak<Running>,
     /// Takes the rows until COMMIT; `None` if they are stored at once.
@@ -424,20 +426,17 @@ pub fn admit(table: &TableSchema, points: &mut Points) -> Result<()> {
 
 impl WriteContext {
     pub fn of(session: &Session) -> Self {
+        let lock_timeout = session.settings.lock().lock_timeout();
         Self {
             zone: session.zone(),
             now_ns: session.now_ns(),
             usage: Some(session.write_usage()),
             admission: Some(session.admission()),
             consistency: session.consistency(),
+            lock_timeout,
             running: session.running_now(),
             holder: session.holder(),
         }
-    }
-
-    /// Returns whether rows wait for COMMIT.
-    pub(crate) fn holds_rows(&self) -> bool {
-        self.holder.as_ref().is_some_and(|holder| !holder.held.changes().is_empty())
     }
 
     /// Counts rows that were stored, and their bytes.
@@ -565,86 +564,6 @@ impl RowsBuilder {
     }
 }
 
-/// Stores points; every row is durable and visible when this returns. Where a later batch fails, the
-/// error says that earlier ones are kept. In a transaction they are held instead.
-pub async fn store(
-    database: &Arc<QueryRuntime>,
-    target: &Target,
-    points: Vec<Points>,
-) -> Result<()> {
-    if target.intake.holder.is_some() || needs_commit(database, target, &points) {
-        return store_atomically(database, target, points).await;
-    }
-    for (number, points) in points.into_iter().enumerate() {
-        let size = size(&points);
-        let stored = store_one(database, target, points, size).await;
-        if let Err(error) = stored {
-            if number == 0 {
-                return Err(error);
-            }
-            let message = format!("the first {number} batches of rows are kept: {}", error.message);
-            let hint = match target.table.keyless {
-                false => {
-                    "repeating the statement replaces them, if it gives the same times and tags"
-                }
-                true => "the table has no key: repeating the statement stores these rows again",
-            };
-            return Err(Error::new("40003", message).hint(hint));
-        }
-        target.intake.count(target.database.id, size);
-    }
-    Ok(())
-}
-
-/// Returns whether rows without a key take several commands. A client that repeated a part would store it twice.
-fn needs_commit(database: &QueryRuntime, target: &Target, points: &[Points]) -> bool {
-    match points {
-        _ if !target.table.keyless => false,
-        [] => false,
-        [only] if only.rows() <= 1 => false,
-        [only] if only.series.len() > 1 => true,
-        [only] => {
-            let times = only.time_range();
-            let buckets = database.catalog().buckets(target.database.id, times);
-            !buckets.iter().any(|bucket| bucket.times.covers(&times))
-        }
-        several => several.iter().map(points_bytes).sum::<usize>() <= LOAD_BYTES_MAX,
-    }
-}
-
-fn store_atomically<'a>(
-    database: &'a Arc<QueryRuntime>,
-    target: &'a Target,
-    points: Vec<Points>,
-) -> BoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        let consistency = consistency_of(&target.table, target.intake.consistency)?;
-        target.intake.account(target.database.id, points.iter().map(size).collect()).await?;
-        let is_small = matches!(points.as_slice(), [only] if cluster::is_small(only));
-        let may_join = is_small && target.intake.holder.is_none();
-        let mut changes = writes(target.database.id, points);
-        if let Some(holder) = &target.intake.holder {
-            let catalog = database.catalog();
-            check_unaltered(&catalog, &target.table)?;
-            changes = holder.add(changes, &catalog, consistency)?;
-            holder.spill(database.cluster()).await?;
-        }
-        if changes.is_empty() {
-            return Ok(());
-        }
-        if may_join && consistency == Consistency::Quorum {
-            let (keys, locks, ordinary) = (KeyRule::Any, None, RowChanges::default());
-            let rows = Append { changes: changes.clone(), keys, locks, ordinary };
-            if commit_groups::append(database, &target.table, rows).await? == Outcome::Committed {
-                return Ok(());
-            }
-        }
-        let made_for = vec![Arc::clone(&target.table)];
-        let transaction = Transaction { changes, made_for, consistency, ..Transaction::default() };
-        database.cluster().commit(transaction).await.map_err(storage_error)
-    })
-}
-
 /// Returns what a write of a table waits for.
 pub(crate) fn consistency_of(table: &TableSchema, wanted: Consistency) -> Result<Consistency> {
     if !table.keyless || matches!(wanted, Consistency::Quorum | Consistency::All) {
@@ -655,22 +574,4 @@ pub(crate) fn consistency_of(table: &TableSchema, wanted: Consistency) -> Result
     let message =
         format!("consistency \"any\" or \"one\" for \"{}\", which has no key", table.name);
     Err(Error::unsupported(message).hint(hint))
-}
-
-async fn store_one(
-    database: &QueryRuntime,
-    target: &Target,
-    points: Points,
-    (_, bytes): (u64, u64),
-) -> Result<()> {
-    if let Some(admission) = &target.intake.admission {
-        admission.rows(target.database.id, bytes).await?;
-    }
-    if !target.table.is_copy() {
-        check_size_horizon(database, &target.database, std::slice::from_ref(&points))?;
-    }
-    let consistency = consistency_of(&target.table, target.intake.consistency)?;
-    let rows = (vec![points], Arc::from([Arc::clone(&target.table)]));
-    let written = database.cluster().write_for(target.database.id, rows, consistency).await;
-    written.map_err(storage_error)
 }

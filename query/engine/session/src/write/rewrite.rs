@@ -346,7 +346,7 @@ impl Rewrite<'_> {
             );
         }
         let copied = UncommittedChange { database, change: RowChange::Copied { table: copy.id } };
-        holder.add(vec![copied], &catalog, session.consistency()).map(drop)
+        holder.add(vec![copied], &catalog, session.consistency())
     }
 
     async fn rows(
@@ -425,5 +425,5 @@ fn delete(session: &Session, copy: &TableSchema, times: TimeRange) -> Result<()>
     // A downsampled bucket would refuse a delete, and has no rows of the copy.
     let change = RowChange::Expire { table: copy.id, times };
     let delete = vec![UncommittedChange { database: copy.database, change }];
-    holder.add(delete, &session.database().catalog(), session.consistency()).map(drop)
+    holder.add(delete, &session.database().catalog(), session.consistency())
 }

@@ -244,5 +244,5 @@ fn database_of(session: &Session, table: &TableSchema) -> Result<Arc<Database>> 
 fn hold(session: &Session, table: &TableSchema, change: RowChange) -> Result<()> {
     let holder = session.holder().ok_or_else(|| Error::internal("a transaction is open"))?;
     let changes = vec![UncommittedChange { database: table.database, change }];
-    holder.add(changes, &session.database().catalog(), session.consistency()).map(drop)
+    holder.add(changes, &session.database().catalog(), session.consistency())
 }

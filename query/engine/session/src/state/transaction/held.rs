@@ -10,6 +10,7 @@ use catalog::deferred::catalog_conflict;
 use cluster::{Cluster, Consistency, RowChange, SpillFile, UncommittedChange};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use execution::storage_error::storage_error;
+use model::sqlstate::OUT_OF_MEMORY;
 use model::{DatabaseId, Points, TableId, TableSchema};
 use parking_lot::{Mutex, MutexGuard};
 use runtime::database::row_changes::{bytes_of, merged, points_of};
@@ -21,14 +22,12 @@ const HELD_BYTES_MAX: usize = 1 << 30;
 const UNSPILLED_BYTES_MAX: usize = 16 << 20;
 /// They go in portions of at least this size.
 const SPILLED_BYTES_MIN: usize = 1 << 20;
-/// An INSERT or COPY into a table without a key is atomic up to this size, also outside of a transaction.
-pub(crate) const LOAD_BYTES_MAX: usize = 128 << 20;
 /// Small batches are merged whenever so many have come.
 const UNMERGED_MAX: usize = 256;
 /// Arrow's builders allocate room for so many rows at least.
 const BUILDER_ROWS: usize = 1_024;
 /// The hint for a transaction that is too large.
-const SMALLER: &str = "commit more often, or load with autocommit on";
+const SMALLER: &str = "commit more often";
 
 #[derive(Debug)]
 pub struct WriteSet(Mutex<State>);
@@ -54,10 +53,6 @@ struct State {
     first_catalog: Arc<meta::Catalog>,
     /// The strongest setting of any change.
     consistency: Consistency,
-    /// Whether the transaction is one COPY, which commits a part whenever it is full.
-    is_load: bool,
-    /// The rows of those parts.
-    loaded_rows: usize,
 }
 
 /// A place in the list of changes.
@@ -87,8 +82,6 @@ impl WriteSet {
             tables: HashMap::new(),
             first_catalog,
             consistency: Consistency::default(),
-            is_load: false,
-            loaded_rows: 0,
         }))
     }
 
@@ -112,18 +105,10 @@ impl WriteSet {
         self.0.lock().additions
     }
 
-    pub(crate) fn loaded_rows(&self) -> usize {
-        self.0.lock().loaded_rows
-    }
-
     /// Returns whether it has reached the size at which inserted rows go to disk.
     pub(crate) fn is_large(&self) -> bool {
         let state = self.0.lock();
         state.spill_file.is_some() || state.memory.size() > UNSPILLED_BYTES_MAX
-    }
-
-    pub fn mark_as_load(&self) {
-        self.0.lock().is_load = true;
     }
 
     pub(crate) fn position(&self) -> Position {
@@ -172,23 +157,21 @@ impl State {
         Arc::make_mut(&mut self.changes).extend(new);
     }
 
-    /// Returns the indexes of the changes that are due to be spilled.
+    fn is_spill_due(&self) -> bool {
+        self.memory.size() > UNSPILLED_BYTES_MAX && self.spillable_bytes >= SPILLED_BYTES_MIN
+    }
+
+    /// Returns the indexes of the changes that may be spilled, and are not yet.
     fn take_spillable(&mut self) -> Range<usize> {
-        if self.is_load
-            || self.memory.size() <= UNSPILLED_BYTES_MAX
-            || self.spillable_bytes < SPILLED_BYTES_MIN
-        {
-            return 0..0;
-        }
         let end = self.seal().count;
         self.spillable_bytes = 0;
         std::mem::replace(&mut self.spillable_from, end)..end
     }
 
     fn reserve(&self, bytes: usize) -> Result<()> {
-        let bytes_max = if self.is_load { LOAD_BYTES_MAX } else { HELD_BYTES_MAX };
-        if self.memory.size() + bytes > bytes_max {
-            let message = format!("a transaction holds {} MiB of changes at most", bytes_max >> 20);
+        if self.memory.size() + bytes > HELD_BYTES_MAX {
+            let message =
+                format!("a transaction holds {} MiB of changes at most", HELD_BYTES_MAX >> 20);
             return Err(Error::new("54000", message).hint(SMALLER));
         }
         reserve(&self.memory, bytes)
@@ -201,7 +184,7 @@ impl Holder {
         Self { held, epoch }
     }
 
-    /// Adds changes; `shared` is the committed catalog. Returns what a full load must commit now, else nothing.
+    /// Adds changes; `shared` is the committed catalog.
     ///
     /// # Errors
     /// 54000 or 53200 if there is no room.
@@ -210,18 +193,10 @@ impl Holder {
         new: Vec<UncommittedChange>,
         shared: &meta::Catalog,
         consistency: Consistency,
-    ) -> Result<Vec<UncommittedChange>> {
+    ) -> Result<()> {
         let state = &mut *self.state()?;
         state.additions += 1;
-        match state.reserve(new.iter().map(bytes_of).sum()) {
-            Err(_) if state.is_load => {
-                let part = [state.truncate(Position::default()), new].concat();
-                state.loaded_rows +=
-                    part.iter().filter_map(points_of).map(Points::rows).sum::<usize>();
-                return Ok(part);
-            }
-            reserved => reserved?,
-        }
+        state.reserve(new.iter().map(bytes_of).sum())?;
         for table in new.iter().filter_map(|change| shared.table_by_id(change.table())) {
             state.tables.entry(table.id).or_insert_with(|| Arc::clone(table));
         }
@@ -235,32 +210,58 @@ impl Holder {
             state.push(tail);
             state.seal();
         }
-        Ok(Vec::new())
+        Ok(())
     }
 
-    /// Moves inserted rows to disk if the transaction takes much memory. Each change keeps its index.
+    /// Does [`Self::add`] for inserted rows. They go to disk if memory has no room for them.
+    pub(crate) async fn add_inserted(
+        &self,
+        cluster: &Cluster,
+        new: Vec<UncommittedChange>,
+        shared: &meta::Catalog,
+        consistency: Consistency,
+    ) -> Result<()> {
+        match self.add(new.clone(), shared, consistency) {
+            Err(error) if error.sqlstate == OUT_OF_MEMORY => {}
+            added => return added,
+        }
+        self.spill_all(cluster).await?;
+        let file = self.spill_file(cluster).await?;
+        self.add(spilled(cluster, &file, new).await?, shared, consistency)
+    }
+
+    /// Moves inserted rows to disk if the transaction takes much memory.
     pub(crate) async fn spill(&self, cluster: &Cluster) -> Result<()> {
+        let is_due = self.state()?.is_spill_due();
+        if is_due { self.spill_all(cluster).await } else { Ok(()) }
+    }
+
+    /// Moves the inserted rows that no check looks at to disk. Each change keeps its index.
+    async fn spill_all(&self, cluster: &Cluster) -> Result<()> {
         let due = self.state()?.take_spillable();
-        for at in due {
-            let (held, file) = {
-                let state = self.state()?;
-                (state.changes[at].clone(), state.spill_file.clone())
-            };
-            let RowChange::Write(points) = &held.change else { continue };
-            let file = match file {
-                Some(file) => file,
-                None => cluster.spill_file().await.map_err(storage_error)?,
-            };
-            let rows = cluster.spill(&file, held.database, Points::clone(points)).await;
-            let change = RowChange::Spilled(Arc::new(rows.map_err(storage_error)?));
-            let spilled = UncommittedChange { database: held.database, change };
+        for index in due {
+            let held = self.state()?.changes[index].clone();
+            if !matches!(held.change, RowChange::Write(_)) {
+                continue;
+            }
+            let file = self.spill_file(cluster).await?;
+            let on_disk = spill_change(cluster, &file, &held).await?;
             let mut state = self.state()?;
             state.memory.shrink(bytes_of(&held));
-            state.memory.grow(bytes_of(&spilled));
-            Arc::make_mut(&mut state.changes)[at] = spilled;
-            state.spill_file = Some(file);
+            state.memory.grow(bytes_of(&on_disk));
+            Arc::make_mut(&mut state.changes)[index] = on_disk;
         }
         Ok(())
+    }
+
+    async fn spill_file(&self, cluster: &Cluster) -> Result<Arc<SpillFile>> {
+        let existing = self.state()?.spill_file.clone();
+        if let Some(file) = existing {
+            return Ok(file);
+        }
+        let file = cluster.spill_file().await.map_err(storage_error)?;
+        self.state()?.spill_file = Some(Arc::clone(&file));
+        Ok(file)
     }
 
     fn state(&self) -> Result<MutexGuard<'_, State>> {
@@ -270,6 +271,30 @@ impl Holder {
         }
         Ok(state)
     }
+}
+
+/// Moves the written rows of some changes to a file, and frees their memory one by one.
+pub(crate) async fn spilled(
+    cluster: &Cluster,
+    file: &Arc<SpillFile>,
+    changes: Vec<UncommittedChange>,
+) -> Result<Vec<UncommittedChange>> {
+    let mut on_disk = Vec::with_capacity(changes.len());
+    for change in changes {
+        on_disk.push(spill_change(cluster, file, &change).await?);
+    }
+    Ok(on_disk)
+}
+
+async fn spill_change(
+    cluster: &Cluster,
+    file: &Arc<SpillFile>,
+    held: &UncommittedChange,
+) -> Result<UncommittedChange> {
+    let RowChange::Write(points) = &held.change else { return Ok(held.clone()) };
+    let rows = cluster.spill(file, held.database, Points::clone(points)).await;
+    let change = RowChange::Spilled(Arc::new(rows.map_err(storage_error)?));
+    Ok(UncommittedChange { database: held.database, change })
 }
 
 /// Refuses rows that were made for a definition which has become stricter since.
@@ -294,7 +319,7 @@ fn strength(consistency: Consistency) -> u8 {
 /// Takes memory for a transaction.
 pub(super) fn reserve(memory: &MemoryReservation, bytes: usize) -> Result<()> {
     let message = "out of memory for uncommitted transactions";
-    memory.try_grow(bytes).map_err(|_| Error::new("53200", message).hint(SMALLER))
+    memory.try_grow(bytes).map_err(|_| Error::new(OUT_OF_MEMORY, message).hint(SMALLER))
 }
 
 /// Returns the changes that write rows.

@@ -7,7 +7,7 @@ use intake::times::TimeReader;
 use model::Points;
 use values::error::{Error, Result};
 
-use super::{CopyIn, Destination, SeriesCopy, with_kept};
+use super::{CopyIn, Destination, SeriesCopy};
 use crate::write::import::batches::{converted, with_row};
 use runtime::database::threads::beside_the_network;
 
@@ -27,7 +27,7 @@ impl BatchCopy {
     /// Takes rows that have the statement's columns, in its order.
     ///
     /// # Errors
-    /// A bad value, with its column. The hint says which rows are kept, if any are.
+    /// A bad value, with its column.
     pub fn push<'a>(&'a mut self, batch: &'a RecordBatch) -> BoxFuture<'a, Result<()>> {
         match &mut self.copy.0 {
             Destination::Ordinary(copy) => Box::pin(copy.push_batch(batch)),
@@ -63,13 +63,8 @@ impl SeriesCopy {
     async fn push_batch(&mut self, batch: &RecordBatch, times: &mut TimeReader) -> Result<()> {
         let points = beside_the_network(|| self.points_of(batch, times));
         self.settle().await?;
-        let begun = async { self.begin_storing(points?).await }.await;
-        begun.map_err(|error| match self.stored_lines {
-            0 => error,
-            count => with_kept(error, &format!("the first {count} rows are kept")),
-        })?;
+        self.begin_storing(points?).await?;
         self.rows += batch.num_rows() as u64;
-        self.lines_under_way = self.rows;
         if let Some(progress) = &self.progress {
             progress.add_rows(batch.num_rows() as u64);
         }

@@ -53,10 +53,7 @@ impl Import {
             let batch = with_folders(&batch?.project(&loaded)?, &folders, to)?;
             let points = converted(&target, &batch, &mut times)
                 .map_err(|error| with_row(error, &target, &batch, &mut times, rows))
-                .and_then(|arrays| target.new_points(&arrays, self.session.now_ns()))
-                .map_err(|error| {
-                    self.with_kept(error, rows, |rows| format!("its first {rows} rows are kept"))
-                })?;
+                .and_then(|arrays| target.new_points(&arrays, self.session.now_ns()))?;
             self.store_points(&target, points).await?;
             rows += batch.num_rows() as u64;
             self.progress.add_rows(batch.num_rows() as u64);

@@ -27,7 +27,6 @@ struct Gathered {
     places: HashMap<u64, usize, foldhash::fast::RandomState>,
     bytes: usize,
     rows: u64,
-    stored_rows: u64,
     clock_notice: Option<String>,
 }
 
@@ -53,9 +52,7 @@ impl Import {
         let read = read.await;
         *report = objects.report();
         report.notices.extend(gathered.clock_notice.take());
-        let kept = |rows| format!("its first {rows} rows are kept");
-        read.map_err(|error| self.with_kept(error, gathered.stored_rows, kept))?;
-        Ok(gathered.rows)
+        read.map(|()| gathered.rows)
     }
 }
 
@@ -107,7 +104,6 @@ impl Gathered {
             Box::pin(import.store(&mut builder)).await?;
             self.clock_notice = self.clock_notice.take().or(builder.cells().clock_notice());
         }
-        self.stored_rows = self.rows;
         Ok(())
     }
 }
