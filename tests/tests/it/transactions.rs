@@ -3,6 +3,7 @@
 use tests::Server;
 
 use crate::clients::python;
+use crate::guarantees::run_script;
 use crate::nodes::Nodes;
 
 #[test]
@@ -45,4 +46,24 @@ fn random_transactions_are_answered_as_by_postgresql() {
     let set = |name: &str, usual: &str| std::env::var(name).unwrap_or_else(|_| usual.to_owned());
     let (seed, count) = (set("CNOSDB_SCRIPT_SEED", "1"), set("CNOSDB_SCRIPT_STATEMENTS", "600"));
     python("transaction_scripts.py", &[server.url(), seed, count]);
+}
+
+#[test]
+fn the_history_checker_finds_each_kind_of_anomaly() {
+    python("snapshots/checker_cases.py", &[]);
+}
+
+#[test]
+fn snapshots_on_one_node_are_prefixes_of_one_order_of_commits() {
+    run_script("snapshots/history.py", &["--nodes=1", "--seconds=4", "--no-faults"]);
+}
+
+#[test]
+fn snapshots_under_faults_are_prefixes_of_one_order_of_commits() {
+    run_script("snapshots/history.py", &["--nodes=3", "--seconds=15"]);
+}
+
+#[test]
+fn late_scans_and_transactions_keep_their_snapshot() {
+    run_script("snapshots/cases.py", &[]);
 }
