@@ -29,6 +29,11 @@ pub enum Error {
         /// The table.
         table: String,
     },
+    /// No replica has a replica set as it was in a snapshot.
+    #[error(
+        "the snapshot has been lost, because a node has failed, a leader has changed or a large load has committed while it was taken: run the transaction again"
+    )]
+    SnapshotLost,
     /// The snapshot of a transaction was ended to free memory.
     #[error(
         "snapshot too old: open transactions have pinned more rows than the memcaches of a node may hold: run the transaction again, and end idle ones"
@@ -191,6 +196,7 @@ impl Error {
             Self::Altered { .. }
             | Self::ChunksDropped { .. }
             | Self::SnapshotOutdated { .. }
+            | Self::SnapshotLost
             | Self::SnapshotEvicted
             | Self::Replaced { .. } => ErrorKind::Conflict,
             Self::Meta(error) => error.kind(),

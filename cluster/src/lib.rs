@@ -83,7 +83,7 @@ pub use maintenance::upkeep::LocalSize;
 pub use read::former_windows::{has_windows, stored_scales};
 pub use read::messages::PinnedScan;
 pub use read::read_mark::ReadMark;
-pub use read::read_view::{ExpectedScan, ReadView};
+pub use read::read_view::ReadView;
 pub use read::sieve::Sieve;
 pub use read::state_rows;
 pub use read::states::StateShare;
@@ -201,6 +201,8 @@ pub struct Cluster {
     /// The way to the rows of other nodes; `None` where there are none.
     pub(crate) peers: Option<Peers>,
     pub(crate) held: PinnedResources,
+    pub(crate) versions: Arc<replicas::versions::Versions>,
+    pub(crate) participants: read::snapshot::Participants,
     pub(crate) coordinator: transaction::commit::Coordinator,
     pub(crate) gate: transaction::commit_gate::CommitGate,
     /// The newest version of the catalog that a transaction is known to name.
@@ -246,6 +248,11 @@ impl Cluster {
     /// Returns this node.
     pub fn node(&self) -> NodeId {
         self.config.node
+    }
+
+    /// Returns whether other nodes may be part of the cluster.
+    pub fn has_peers(&self) -> bool {
+        self.peers.is_some()
     }
 
     /// Returns what the clock of this node shows.
@@ -307,6 +314,8 @@ impl ClusterNode {
                 health,
                 peers: network.as_ref().map(|network| Peers(Arc::clone(&network.transport))),
                 held: PinnedResources::new(session),
+                versions: Arc::default(),
+                participants: Default::default(),
                 known_series: KnownSeries::default(),
                 disk_quotas: quotas::DiskQuotas::default(),
                 size_limits: maintenance::size_limit::SizeLimits::default(),
@@ -362,6 +371,7 @@ impl ClusterNode {
                 tracing::error!(%error, "upkeep panicked");
             }
             self.cluster.held.clear();
+            self.cluster.versions.expire(None);
             self.cluster.vnodes.close_all().await;
             self.cluster.wal.close().await;
         })
@@ -389,6 +399,7 @@ fn rows_service(cluster: Weak<Cluster>) -> RowsService {
     RowsService::new(cluster, read::host::stream_rows)
         .with::<write::messages::WriteRequest>()
         .with::<read::messages::ReadRequest>()
+        .with::<read::snapshot::messages::SnapshotRequest>()
         .with::<transaction::messages::TransactionRequest>()
         .with::<replicas::messages::ReplicaRequest>()
         .with::<maintenance::messages::MaintenanceRequest>()

@@ -2,7 +2,10 @@
 //!
 //! - `messages`, `host`: the requests to a replica, and what the replica does with them
 //! - `read_any`: the scans of any replica, the first that answers
-//! - `read_view`: scans of a statement that see the same transactions
+//! - `read_view`: scans of a statement that see the same commits
+//! - `snapshot`: one state of all replica sets of a tenant
+//! - `moments`: scans of one replica set that see the same state of it
+//! - `ages`: the check of scans that have no snapshot
 //! - `pinned_memory`: the limit on what the snapshots of transactions keep
 //! - `read_mark`: whether a table was written since it was read
 //! - `remote_scan`: a scan on another node
@@ -13,6 +16,7 @@
 //! - `table_changes`: which times have changed since stored positions
 //! - `table_snapshot`: reads of ordinary tables, here or on another node
 
+mod ages;
 pub(crate) mod former_windows;
 pub(crate) mod host;
 pub(crate) mod messages;
@@ -23,6 +27,7 @@ pub(crate) mod read_mark;
 pub(crate) mod read_view;
 pub(crate) mod remote_scan;
 pub(crate) mod sieve;
+pub(crate) mod snapshot;
 pub mod state_rows;
 pub(crate) mod states;
 pub(crate) mod table_changes;
@@ -56,8 +61,9 @@ use crate::census::Activity;
 use crate::error::{Error, Result};
 use crate::read::messages::{PinnedScan, ReadReply, ReadRequest, WireScan};
 use crate::read::read_mark::{MarkedSet, ReadMark};
-use crate::read::read_view::ReadView;
+use crate::read::read_view::{ReadView, outdated};
 use crate::read::remote_scan::RemoteScan;
+use crate::read::snapshot::Snapshot;
 use crate::replicas::leader::{Leader, Search};
 use crate::rpc::Response;
 use crate::transaction::write_set::{NO_ID, UncommittedChange};
@@ -338,6 +344,11 @@ impl ReadFrom {
     /// Any, as it is, without asking who leads: rows that were acknowledged may be missing. For what is left of replica
     /// sets that have lost their majority.
     pub const UNCONFIRMED: Self = Self::Any { stale: UNCONFIRMED };
+
+    /// Returns whether rows that were acknowledged may be missing.
+    pub fn may_lag(self) -> bool {
+        matches!(self, Self::Any { stale } if !stale.is_zero())
+    }
 }
 
 /// How a statement reads.
@@ -439,51 +450,122 @@ impl Cluster {
         let mut wanted = Wanted { database, request, from: options.from, catalog, held };
         if let Some(view) = options.view {
             if !view.is_confirmed() {
-                return self.open_scans(&wanted, wanted.buckets(), view).await;
+                return self.open_first_scans(&wanted, view).await;
             }
             if let Some(scans) = Box::pin(self.open_while_running(&wanted, view)).await? {
                 return Ok(scans);
             }
             view.check_not_replaced(&self.meta.catalog(), request.table)?;
         }
-        let view = self.read_view();
+        let view = self.read_view_from(options.from);
         loop {
             wanted.catalog = self.meta.catalog();
-            let scans = self.open_scans(&wanted, wanted.buckets(), &view).await?;
+            let scans = self.open_first_scans(&wanted, &view).await?;
             if view.confirm().await? {
                 return Ok(scans);
             }
         }
     }
 
-    /// Opens scans at the moments of a view that is confirmed; a replica set without one gets it now.
-    /// Returns `None` if those moments may disagree about a transaction, or lack the table.
+    /// Opens scans before the confirmation of their view.
+    async fn open_first_scans(&self, wanted: &Wanted<'_>, view: &ReadView) -> Result<Scans> {
+        let buckets = wanted.buckets();
+        let sets = Vec::from_iter(buckets.iter().flat_map(|it| &it.replica_sets).map(|set| set.id));
+        let Some(snapshot) = view.snapshot_for(self, wanted.database, &sets).await? else {
+            return self.open_scans(wanted, buckets, (view, None)).await;
+        };
+        if snapshot.catalog.version() == wanted.catalog.version() {
+            return self.open_scans(wanted, buckets, (view, Some(&snapshot))).await;
+        }
+        let wanted = &Wanted { catalog: self.meta.catalog(), ..wanted.clone() };
+        // Its statement may have been planned again since the snapshot was taken.
+        let expired = |it: &Catalog| Some(it.database_by_id(wanted.database)?.expired.clone());
+        if !wanted.dropped_since(&snapshot.catalog).is_empty()
+            || view.shared().precedes_rewrite(&wanted.catalog, wanted.request.table)
+            || expired(&wanted.catalog) != expired(&snapshot.catalog)
+        {
+            view.spoil();
+        }
+        Box::pin(self.open_in_older_buckets(wanted, wanted.buckets(), view, &snapshot)).await
+    }
+
+    /// Opens the scans of those buckets that a snapshot has. In a newer one, a transaction sees only its own rows.
+    async fn open_in_older_buckets(
+        &self,
+        wanted: &Wanted<'_>,
+        mut buckets: Vec<Arc<Bucket>>,
+        view: &ReadView,
+        snapshot: &Snapshot,
+    ) -> Result<Scans> {
+        buckets.retain(|bucket| {
+            snapshot.catalog.bucket(bucket.id).is_some()
+                || bucket.replica_sets.iter().any(|set| wanted.held.contains_key(&set.id))
+        });
+        let (wanted, hidden) = wanted.hiding(&buckets, &snapshot.catalog);
+        let mut scans = self.open_scans(&wanted, buckets, (view, Some(snapshot))).await?;
+        scans.mark.sets.retain(|set| !hidden.contains(&set.id));
+        Ok(scans)
+    }
+
+    /// Opens scans after the confirmation of their view. Returns `None` if they must be read in a newer one.
     async fn open_while_running(
         &self,
         wanted: &Wanted<'_>,
         view: &ReadView,
     ) -> Result<Option<Scans>> {
-        let (shared, mut buckets) = (view.shared(), wanted.buckets());
-        shared.check_repeatable(
-            &wanted.catalog,
-            wanted.database,
-            wanted.request.table,
-            wanted.request.times,
-        )?;
-        if shared.precedes_rewrite(&wanted.catalog, wanted.request.table) {
+        let (shared, &ScanRequest { table, times, .. }) = (view.shared(), wanted.request);
+        shared.check_repeatable(&wanted.catalog, wanted.database, table, times)?;
+        if shared.precedes_rewrite(&wanted.catalog, table) {
             return Ok(None);
         }
+        let scans = match shared.snapshot_of(&wanted.catalog, wanted.database) {
+            Some(snapshot) => self.open_late_in_snapshot(wanted, view, &snapshot).await.map(Some),
+            None => self.open_late_at_moments(wanted, view).await,
+        };
+        shared.check_not_evicted().inspect_err(|_| shared.moments.clear()).and(scans)
+    }
+
+    async fn open_late_in_snapshot(
+        &self,
+        wanted: &Wanted<'_>,
+        view: &ReadView,
+        snapshot: &Snapshot,
+    ) -> Result<Scans> {
+        let (shared, then) = (view.shared(), &snapshot.catalog);
+        if then.version() != shared.catalog.version() {
+            // The statement was planned with an older catalog, whose tables storage may have removed.
+            view.check_not_replaced(then, wanted.request.table)?;
+            shared.has_late_moments.store(true, Ordering::Release);
+        }
+        let mut buckets = wanted.buckets();
+        let is_held = |set: &ReplicaSet| wanted.held.contains_key(&set.id);
+        buckets.retain(|it| then.bucket(it.id).is_some() || it.replica_sets.iter().any(is_held));
+        for dropped in wanted.dropped_since(then) {
+            let place = free_place(&buckets, &dropped);
+            buckets.insert(place.ok_or_else(|| outdated(then, wanted.request.table))?, dropped);
+        }
+        self.open_in_older_buckets(wanted, buckets, view, snapshot).await
+    }
+
+    /// Opens scans at the moments of a view without a snapshot; a replica set without one gets it now.
+    /// Returns `None` if those moments may disagree about a transaction.
+    async fn open_late_at_moments(
+        &self,
+        wanted: &Wanted<'_>,
+        view: &ReadView,
+    ) -> Result<Option<Scans>> {
+        let (shared, mut buckets) = (view.shared(), wanted.buckets());
         let has_several_sets = buckets.iter().flat_map(|bucket| &bucket.replica_sets).count() > 1;
         let is_read = |set: &ReplicaSet| shared.moments.has(set.id, wanted.request.table);
         let is_needed = |set: &ReplicaSet| is_read(set) || wanted.held.contains_key(&set.id);
         buckets.retain(|bucket| {
             shared.catalog.bucket(bucket.id).is_some() || bucket.replica_sets.iter().any(is_needed)
         });
-        // Snapshots outlive an expired bucket, and the sealed states that the statement has pinned lack its rows.
+        // Moments outlive an expired bucket, and the sealed states that the statement has pinned lack its rows.
         for expired in wanted.dropped_since(&shared.catalog) {
-            let place = buckets.partition_point(|other| other.times.max < expired.times.min);
-            let is_free = buckets.get(place).is_none_or(|next| expired.times.max < next.times.min);
-            if is_free && expired.replica_sets.iter().all(is_read) {
+            if let Some(place) = free_place(&buckets, &expired)
+                && expired.replica_sets.iter().all(is_read)
+            {
                 buckets.insert(place, expired);
             }
         }
@@ -491,20 +573,11 @@ impl Cluster {
             view.check_not_replaced(&wanted.catalog, wanted.request.table)?;
             shared.has_late_moments.store(true, Ordering::Release);
         }
-        // In a bucket that is newer than its snapshot, a transaction sees only its own rows.
-        let is_new = |bucket: &&Arc<Bucket>| {
-            view.is_of_transaction() && shared.catalog.bucket(bucket.id).is_none()
+        let (wanted, hidden) = match view.is_of_transaction() {
+            true => wanted.hiding(&buckets, &shared.catalog),
+            false => (Cow::Borrowed(wanted), Vec::new()),
         };
-        let hidden = buckets.iter().filter(is_new).flat_map(|bucket| &bucket.replica_sets);
-        let hidden: Vec<ReplicaSetId> = hidden.map(|set| set.id).collect();
-        let mut wanted = Cow::Borrowed(wanted);
-        for set in &hidden {
-            let all = (&SeriesFilter::default(), TimeRange::ALL);
-            let delete = tskv::encode_delete_matching(NO_ID, 0, wanted.request.table, all);
-            wanted.to_mut().held.entry(*set).or_default().insert(0, delete);
-        }
-        let mut scans = self.open_scans(&wanted, buckets, view).await?;
-        shared.check_not_evicted().inspect_err(|_| shared.moments.clear())?;
+        let mut scans = self.open_scans(&wanted, buckets, (view, None)).await?;
         scans.mark.sets.retain(|set| !hidden.contains(&set.id));
         let may_be_torn = |part: &ScanPart| {
             let seen = part.scan.seen_commits();
@@ -520,7 +593,7 @@ impl Cluster {
         &self,
         wanted: &Wanted<'_>,
         buckets: Vec<Arc<Bucket>>,
-        view: &ReadView,
+        (view, snapshot): (&ReadView, Option<&Snapshot>),
     ) -> Result<Scans> {
         let &Wanted { database, request, from, ref catalog, ref held } = wanted;
         let sets = buckets.iter().flat_map(|bucket| {
@@ -536,8 +609,8 @@ impl Cluster {
             let of_former =
                 former.map(|one| Box::new(ScanRequest { table: one.id, ..request.clone() }));
             let asked = SetScan { request: of_former.as_deref().unwrap_or(request), held };
-            let open_now = Box::pin(self.open_scan((bucket, replica_set), asked, from));
-            let open_now = self.unless_dropped(bucket.id, open_now);
+            let snapshot = snapshot.filter(|it| it.catalog.bucket(bucket.id).is_some());
+            let open_now = self.open_in_view((bucket, replica_set), asked, from, (view, snapshot));
             let mut scan = moments.open(replica_set.id, asked, open_now).await?;
             if let Some(former) = former
                 && let Some(table) = catalog.table_by_id(request.table)
@@ -545,7 +618,7 @@ impl Cluster {
                 scan = former_windows::widened(scan, former, table);
             }
             // A replica that may lag cannot be waited for.
-            if !matches!(from, ReadFrom::Any { stale } if !stale.is_zero()) {
+            if !from.may_lag() || snapshot.is_some() {
                 view.note_scan(scan.seen_commits());
             }
             Ok::<_, Error>(ScanPart { times: bucket.times, scan })
@@ -564,6 +637,27 @@ impl Cluster {
         let mark = ReadMark { database, table: request.table, times: request.times, sets };
         let buckets_all = catalog.bucket_ends(database, TimeRange::ALL).count();
         Ok(Scans { parts, buckets_all, buckets: buckets.len(), is_cold, mark })
+    }
+
+    /// Opens a scan in a snapshot. If that is lost, a first scan reads what is there, and its view begins again.
+    async fn open_in_view(
+        &self,
+        (bucket, set): (&Bucket, &ReplicaSet),
+        request: SetScan<'_>,
+        from: ReadFrom,
+        (view, snapshot): (&ReadView, Option<&Snapshot>),
+    ) -> Result<Scan> {
+        if let Some(snapshot) = snapshot {
+            let opening = Box::pin(self.scan_in_snapshot((bucket, set), snapshot, request, from));
+            if view.is_confirmed() {
+                return opening.await;
+            }
+            match self.unless_dropped(bucket.id, opening).await {
+                Err(Error::SnapshotLost) if view.spoil() => {}
+                opened => return opened,
+            }
+        }
+        self.unless_dropped(bucket.id, Box::pin(self.open_scan((bucket, set), request, from))).await
     }
 
     async fn open_scan(
@@ -635,6 +729,23 @@ impl Wanted<'_> {
         self.catalog.buckets(self.database, self.request.times)
     }
 
+    /// Hides the stored rows of the buckets that an older catalog lacks. Also returns their replica sets.
+    fn hiding(
+        &self,
+        buckets: &[Arc<Bucket>],
+        older: &Catalog,
+    ) -> (Cow<'_, Self>, Vec<ReplicaSetId>) {
+        let new = buckets.iter().filter(|bucket| older.bucket(bucket.id).is_none());
+        let hidden = Vec::from_iter(new.flat_map(|bucket| &bucket.replica_sets).map(|set| set.id));
+        let mut wanted = Cow::Borrowed(self);
+        for set in &hidden {
+            let all = (&SeriesFilter::default(), TimeRange::ALL);
+            let delete = tskv::encode_delete_matching(NO_ID, 0, self.request.table, all);
+            wanted.to_mut().held.entry(*set).or_default().insert(0, delete);
+        }
+        (wanted, hidden)
+    }
+
     /// Returns the buckets of its times that an older catalog has, and its own lacks.
     fn dropped_since(&self, older: &Catalog) -> Vec<Arc<Bucket>> {
         if older.version() == self.catalog.version() {
@@ -644,6 +755,12 @@ impl Wanted<'_> {
         buckets.retain(|bucket| self.catalog.bucket(bucket.id).is_none());
         buckets
     }
+}
+
+/// Returns where a dropped bucket belongs among others, unless one of them has taken its times.
+fn free_place(buckets: &[Arc<Bucket>], dropped: &Bucket) -> Option<usize> {
+    let place = buckets.partition_point(|other| other.times.max < dropped.times.min);
+    buckets.get(place).is_none_or(|next| dropped.times.max < next.times.min).then_some(place)
 }
 
 pub(crate) fn wire(SetScan { request, held }: SetScan<'_>) -> Result<(WireScan, Vec<u8>)> {

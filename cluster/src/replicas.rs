@@ -36,6 +36,7 @@ pub(crate) mod repair;
 pub(crate) mod replica_set;
 pub(crate) mod resizing;
 pub(crate) mod restored;
+pub(crate) mod versions;
 pub(crate) mod vnodes;
 pub(crate) mod waits;
 

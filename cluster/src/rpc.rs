@@ -39,7 +39,7 @@ pub(crate) trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
 pub(crate) enum NoReply {}
 
 /// A lock: the session of the node that asked for it, and a number there.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct LockId {
     pub(crate) session: u64,
     pub(crate) number: u64,
@@ -56,6 +56,9 @@ pub(crate) enum Response<T> {
         /// The newest version of the catalog that a transaction is known to name.
         #[serde(default)]
         catalog_version: u64,
+        /// For a `prepare`: the stamp of its entry, and the session of the node that gave it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        stamp: Option<(u64, u64)>,
     },
     Done,
     /// Not yet: ask again.

@@ -38,6 +38,7 @@ use crate::Cluster;
 use crate::change_log::check_writable;
 use crate::error::{Error, Result};
 use crate::replicas::leader::Search;
+use crate::replicas::versions::Stamp;
 use crate::replicas::vnodes::HostedVnode;
 use crate::replicas::waits::APPLY_TIMEOUT;
 use crate::rpc::{Response, done, not_answered};
@@ -365,7 +366,7 @@ impl Cluster {
         check: &(dyn Fn() -> Result<Option<u64>> + Sync),
     ) -> Result<u64> {
         options.checked = check()?;
-        self.propose_with(set, command, options, check).await
+        Ok(self.propose_with(set, command, options, check).await?.index)
     }
 
     /// Waits until all members of a replica set have applied an index.
@@ -405,7 +406,7 @@ impl Cluster {
     /// Proposes a command where its replica set is led, and makes of its outcome what a writer is told.
     /// A repetition, after an answer that did not come, is known by its id and applied once.
     pub(crate) async fn propose(&self, set: (&Bucket, &ReplicaSet), command: Bytes) -> Result<u64> {
-        self.propose_with(set, &command, ProposeOptions::default(), &|| Ok(None)).await
+        Ok(self.propose_with(set, &command, ProposeOptions::default(), &|| Ok(None)).await?.index)
     }
 
     /// Does [`Self::propose`]. If the leader knows a newer catalog, this node gets it, and `recheck` must return the
@@ -416,15 +417,15 @@ impl Cluster {
         command: &Bytes,
         mut options: ProposeOptions,
         recheck: &(dyn Fn() -> Result<Option<u64>> + Sync),
-    ) -> Result<u64> {
+    ) -> Result<AppliedEntry> {
         fits_an_entry(command)?;
         let mut search = Search::new(self, bucket, set);
         loop {
             let asked = &options;
             let here = |hosted: Arc<HostedVnode>| async move {
-                let (outcome, index) =
+                let response =
                     self.propose_here(&hosted, bucket.id, asked, command.clone()).await?;
-                Ok((self.proposed(outcome, index), Bytes::new()))
+                Ok((response, Bytes::new()))
             };
             let request =
                 |vnode| WriteRequest::Propose { vnode, bucket: bucket.id, options: asked.clone() };
@@ -471,13 +472,21 @@ pub(crate) fn fits_an_entry(command: &[u8]) -> Result<()> {
     if bytes > WAL_ENTRY_BYTES_MAX { Err(Error::TooLarge { bytes }) } else { Ok(()) }
 }
 
-/// Makes of a command's outcome what a writer is told: the index of its entry.
-pub(crate) fn applied<T: Debug>(bucket: BucketId, response: Response<T>) -> Result<u64> {
-    let Response::Proposed { outcome, index, .. } = response else {
+/// The entry that has applied a command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AppliedEntry {
+    pub(crate) index: u64,
+    /// Only a `prepare` is told its stamp.
+    pub(crate) stamp: Option<Stamp>,
+}
+
+/// Makes of a command's outcome what a writer is told.
+pub(crate) fn applied<T: Debug>(bucket: BucketId, response: Response<T>) -> Result<AppliedEntry> {
+    let Response::Proposed { outcome, index, stamp, .. } = response else {
         return Err(response.into_error());
     };
     match Outcome::from_code(outcome) {
-        Some(Outcome::Applied | Outcome::AppliedBefore) => Ok(index),
+        Some(Outcome::Applied | Outcome::AppliedBefore) => Ok(AppliedEntry { index, stamp }),
         Some(Outcome::Ended) => Err(Error::Ended { bucket }),
         Some(Outcome::ReadOnly) => Err(Error::ReadOnly),
         Some(Outcome::Busy) => Err(Error::Busy),

@@ -123,6 +123,39 @@ pub fn last_entry_of(state: &[u8]) -> Decoded<Option<(u64, Bytes)>> {
     Ok(last.map(|last| (last.index, encode_log_id(last))))
 }
 
+/// Where an entry stands, and who has made it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct EntryId {
+    /// Its index.
+    pub index: u64,
+    /// The term of its leader.
+    pub term: u64,
+    /// The member that led.
+    pub leader: u64,
+}
+
+impl EntryId {
+    fn of(LogId { leader_id, index }: LogId) -> Self {
+        Self { index, term: leader_id.term, leader: leader_id.node_id }
+    }
+
+    /// Reads that of an entry which a log store keeps.
+    ///
+    /// # Errors
+    /// What is no entry of this version.
+    pub fn of_entry(entry: &[u8]) -> Decoded<Self> {
+        Ok(Self::of(take_log_id(&mut versioned(entry)?)?))
+    }
+
+    /// Reads that of the last entry which a raft state stands for.
+    ///
+    /// # Errors
+    /// What is no raft state of this version.
+    pub fn of_state(state: &[u8]) -> Decoded<Self> {
+        Ok(take_optional(&mut versioned(state)?)?.map(Self::of).unwrap_or_default())
+    }
+}
+
 /// Returns the commands of an entry that a log store keeps.
 ///
 /// # Errors

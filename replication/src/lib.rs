@@ -67,7 +67,7 @@ mod types;
 mod vitals;
 mod votes;
 
-pub use codec::{BegunAlone, begun_alone, begun_together, commands_of, last_entry_of};
+pub use codec::{BegunAlone, EntryId, begun_alone, begun_together, commands_of, last_entry_of};
 pub use config::GroupConfig;
 pub use error::{Error, Result};
 pub use group::{Group, Origin, Purge};

@@ -84,7 +84,7 @@ class LateReads(LifeTest):
             return [total.result() for total in totals]
 
     def add_old_buckets(self):
-        """Makes more buckets than a statement pins ahead."""
+        """Makes buckets that a statement opens only while it runs."""
         run(self.db, fill(days="60, 140, 2", table="u"))
 
     def use_window_states(self):
@@ -118,10 +118,11 @@ class LateReads(LifeTest):
         run(self.db, *by_chunks(35))
         self.assertEqual(self.totals_beside([REWRITE, *by_chunks(3)]), [ROWS] * len(READERS))
 
-    def test_a_subquery_opens_no_bucket_of_a_replaced_table(self):
+    def test_a_subquery_reads_the_old_buckets_of_a_replaced_table(self):
         self.add_old_buckets()
         readers = [("READ COMMITTED", from_time("u", "count(*)", "time"))]
-        self.assertEqual(self.totals_beside([REWRITE, "COMPACT DATABASE d"], readers), [AGAIN])
+        count = one(self.db, "SELECT count(*) FROM u")
+        self.assertEqual(self.totals_beside([REWRITE, "COMPACT DATABASE d"], readers), [count])
 
     def test_new_states_are_not_taken_for_those_that_they_replace(self):
         run(self.db, *by_chunks(35))
@@ -135,11 +136,12 @@ class LateReads(LifeTest):
         self.addCleanup(run, self.db, "ROLLBACK")
         self.assertEqual(one(self.db, from_time("daily", "sum(n)", "day")), one(self.db, "SELECT count(*) FROM u"))
 
-    def test_a_view_of_window_states_is_not_read_without_its_first_seal(self):
+    def test_a_view_of_window_states_is_read_as_it_was_before_its_first_seal(self):
         self.use_window_states()
         self.add_old_buckets()
         readers = [("READ COMMITTED", from_time("daily", "sum(n)", "day"))]
-        self.assertEqual(self.totals_beside(by_chunks(11), readers), [AGAIN])
+        count = one(self.db, "SELECT count(*) FROM u")
+        self.assertEqual(self.totals_beside(by_chunks(11), readers), [count])
 
     def test_an_insert_whose_query_must_run_again_stores_its_row_once(self):
         run(self.db, "CREATE TABLE totals (x bigint)")

@@ -71,7 +71,7 @@ impl Vnode {
         let mut sum = VnodeChecksum { index, rows: 0, hash: 0 };
         for table in sources.tables() {
             let pinned = sources.pin(table);
-            let TableStatus::Live(schema) = self.schemas.table(table) else { continue };
+            let TableStatus::Live(schema) = self.schemas.present_table(table) else { continue };
             let fields = schema.fields().map(|(column, value_type)| (column.id, value_type));
             let fields: Vec<(ColumnId, ValueType)> = fields.collect();
             if let Some(kept) = &pinned.closed {
@@ -92,7 +92,7 @@ impl Vnode {
 
     /// Adds each entry of the map that the catalog still wants.
     fn add_ordinary(&self, sum: &mut VnodeChecksum, map: &Snapshot) -> Result<()> {
-        let is_wanted = |KeySpace { table, space }| match self.schemas.table(table) {
+        let is_wanted = |KeySpace { table, space }| match self.schemas.present_table(table) {
             TableStatus::Live(schema) => schema.ordinary().is_some_and(|table| table.keeps(space)),
             _ => table == CONTROL_TABLE || table == rowstore::VIEW_STORES,
         };

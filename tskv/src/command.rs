@@ -19,8 +19,8 @@ use crate::sessions::WriteId;
 pub(crate) use recorded::recorded_form;
 pub use recorded::{RecordedChange, encode_log_switch, recorded_changes};
 pub use rows::{RowCommit, encode_rows, row_bytes, row_commit};
-pub(crate) use transaction::changes_of;
 pub use transaction::{Prepare, Resolve, encode_prepare, encode_resolve, encode_transaction};
+pub(crate) use transaction::{changes_of, prepare_of};
 
 const VERSION: u8 = 1;
 const WRITE: u8 = 1;
@@ -271,6 +271,14 @@ pub fn rows_written(command: &[u8]) -> Decoded<Vec<Points>> {
 /// Returns the series tables whose rows a command changes; `None` if it does anything else.
 pub fn tables_changed(command: &[u8]) -> Option<Vec<TableId>> {
     Command::decode(command).ok()?.change.series_tables()
+}
+
+/// Returns the transaction of a `resolve`.
+pub fn resolved_transaction(command: &[u8]) -> Option<model::TransactionId> {
+    match Command::decode(command).ok()?.change {
+        Change::Resolve(resolve) => Some(resolve.transaction),
+        _ => None,
+    }
 }
 
 /// Returns whether a command only writes rows of series, outside of a transaction.

@@ -1,5 +1,6 @@
-//! Shows a scan the changes that its own transaction holds: as runs and tombstones that are newer than all others, so that
-//! the reader merges them as it will after the commit. The vnode does not change.
+//! Shows a scan changes that are not applied: those that its own transaction holds, and those of commits in doubt that
+//! belong to its snapshot. They become runs and tombstones that are newer than all others, so that the reader merges them
+//! as it will after the commit. The vnode does not change.
 
 use std::sync::Arc;
 
@@ -18,14 +19,21 @@ use crate::version::SuperVersion;
 /// Held changes are numbered from here, after every arrival in a memcache.
 const FIRST_ORDER: u64 = 1 << 63;
 
-/// Adds encoded writes and deletes to the pinned rows of a table.
+/// Adds the changes of commits, and then encoded writes and deletes, to the pinned rows of a table.
 pub(crate) fn overlay(
     pinned: &mut SuperVersion,
     series: &mut SeriesView,
     table: TableId,
+    committed: Vec<Change>,
     held: &[Bytes],
 ) -> Result<()> {
     let mut overlay = Overlay { series, memcache: Memcache::default(), order: FIRST_ORDER };
+    for change in committed {
+        // Apply leaves the states of a closed vnode alone.
+        if pinned.closed.is_none() || !matches!(change, Change::Expire { .. }) {
+            overlay.add(change)?;
+        }
+    }
     for command in held {
         let change = Command::decode(command).map_err(Error::Command)?.change;
         if pinned.closed.as_ref().is_some_and(|kept| !change.suits(kept)) {

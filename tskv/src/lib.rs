@@ -107,7 +107,8 @@ pub use command::{
     encode_checksum, encode_close, encode_copied, encode_delete_matching, encode_delete_rows,
     encode_end, encode_expire, encode_fill, encode_log_switch, encode_move, encode_prepare,
     encode_resolve, encode_rows, encode_transaction, encode_write, is_plain_write,
-    recorded_changes, renumber, row_bytes, row_commit, rows_written, tables_changed,
+    recorded_changes, renumber, resolved_transaction, row_bytes, row_commit, rows_written,
+    tables_changed,
 };
 pub use commit_times::SeenCommits;
 pub use compaction::{CompactionReport, CompactionRequest, CompactionTotals};
@@ -122,6 +123,7 @@ pub use image::backup::{
 };
 pub use image::{MissingPiece, PIECE_BYTES_MAX};
 pub use index::{SeriesCache, SeriesCacheTotals, SeriesFilter, TagTest};
+pub use prepared::in_doubt::{CommitStamp, Ending, InDoubt};
 pub use reader::ScanCounts;
 pub use reader::exact::ExactCounts;
 pub use reader::known::{FieldStatistics, NumberStatistics, RowGroupStatistics};

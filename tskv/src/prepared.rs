@@ -6,6 +6,7 @@
 //! transactions are resolved does not change any value.
 
 pub(crate) mod file;
+pub(crate) mod in_doubt;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::Path;
@@ -18,13 +19,14 @@ use model::{Points, TableId, TimeRange, TransactionId};
 use rowstore::{Batch, CONTROL_TABLE};
 use tokio::time::Instant;
 
-use crate::command::{Change, Command, Prepare};
+use crate::command::{Change, Command, Prepare, Resolve, prepare_of};
 use crate::disk::Disk;
 use crate::error::{Error, Result};
 use crate::summary::VersionEdit;
 use crate::version::prepared_path;
 use crate::vnode::Vnode;
 use file::Stored;
+use in_doubt::{CommitStamp, Ending, EndingCell, InDoubt};
 
 /// With this many bytes of ordinary tables prepared by others, a further part is refused as busy: they stay in memory.
 /// Replicas must agree on it.
@@ -53,6 +55,9 @@ struct Parts {
     new_series: HashSet<u64>,
     /// Only tells recovery when to ask for the outcome.
     since: Instant,
+    /// Its `prepare` commands, which snapshots show, also after a flush. `None` if it is large, or was loaded from files.
+    shown: Option<Vec<Bytes>>,
+    ending: Arc<EndingCell>,
 }
 
 /// A command of a prepared transaction.
@@ -105,6 +110,27 @@ impl Vnode {
     /// Returns the prepared transactions of any table that may have committed already.
     pub fn all_in_doubt(&self) -> Vec<TransactionId> {
         self.state.lock().prepared.ids(|parts| parts.newest.is_last)
+    }
+
+    /// Tells the snapshots that have a transaction in doubt that it has committed.
+    pub fn note_commit_stamp(&self, transaction: TransactionId, stamp: CommitStamp) {
+        if let Some(parts) = self.state.lock().prepared.0.get(&transaction) {
+            parts.ending.tell(Ending::Committed(stamp));
+        }
+    }
+
+    /// Returns whether a transaction is in doubt that no snapshot could show.
+    pub fn has_large_in_doubt(&self) -> bool {
+        let state = self.state.lock();
+        state.prepared.0.values().any(|parts| parts.newest.is_last && parts.shown.is_none())
+    }
+
+    /// Returns whether a command is the last `prepare` of such a transaction.
+    pub fn completes_large(&self, command: &[u8]) -> bool {
+        let Some(part) = prepare_of(command).filter(|part| part.is_last) else { return false };
+        let state = self.state.lock();
+        let earlier = state.prepared.0.get(&part.transaction);
+        earlier.map_or(command.len() > STEP_BYTES, |parts| parts.is_large_with(command.len()))
     }
 
     /// Returns the newest version of the catalog that a committed transaction names.
@@ -221,8 +247,15 @@ impl Prepared {
             footprint: Footprint::default(),
             new_series: HashSet::new(),
             since: Instant::now(),
+            shown: Some(Vec::new()),
+            ending: Arc::default(),
         });
         parts.newest = part;
+        let is_large = parts.is_large_with(logged.part_bytes);
+        match (&mut parts.shown, &logged.place) {
+            (Some(shown), Place::Memory(command)) if !is_large => shown.push(command.clone()),
+            (shown, _) => *shown = None,
+        }
         parts.commands.push(logged);
         changes.iter().for_each(|change| parts.footprint.add(change));
     }
@@ -261,8 +294,11 @@ impl Prepared {
     }
 
     /// Removes a transaction and returns the parts that are not applied yet.
-    pub(crate) fn take(&mut self, transaction: TransactionId) -> Vec<Logged> {
-        let Some(mut parts) = self.0.remove(&transaction) else { return Vec::new() };
+    pub(crate) fn take(&mut self, resolve: &Resolve) -> Vec<Logged> {
+        let Some(mut parts) = self.0.remove(&resolve.transaction) else { return Vec::new() };
+        if !resolve.is_committed {
+            parts.ending.tell(Ending::Aborted);
+        }
         parts.commands.drain(parts.applied..).filter(|logged| logged.part_bytes > 0).collect()
     }
 
@@ -306,10 +342,16 @@ impl Prepared {
         self.0.values().filter_map(|parts| parts.footprint.last_written).max()
     }
 
-    /// Returns the tables of the transactions that may have committed already.
-    pub(crate) fn in_doubt(&self) -> impl Iterator<Item = TableId> {
+    /// Returns the transactions that may have committed already.
+    pub(crate) fn in_doubt(&self) -> Vec<InDoubt> {
         let whole = self.0.values().filter(|parts| parts.newest.is_last);
-        whole.flat_map(|parts| parts.footprint.tables.iter().copied())
+        let in_doubt = whole.map(|parts| InDoubt {
+            transaction: parts.newest.transaction,
+            tables: parts.footprint.tables.clone(),
+            parts: parts.shown.clone(),
+            ending: Arc::clone(&parts.ending),
+        });
+        in_doubt.collect()
     }
 
     fn ids(&self, keep: impl Fn(&Parts) -> bool) -> Vec<TransactionId> {
@@ -320,6 +362,17 @@ impl Prepared {
 impl Parts {
     fn unapplied_bytes(&self) -> usize {
         self.commands[self.applied..].iter().map(|logged| logged.part_bytes).sum()
+    }
+
+    /// Returns whether it is large, or would be with a further part.
+    fn is_large_with(&self, bytes: usize) -> bool {
+        self.shown.is_none() || self.unapplied_bytes() + bytes > STEP_BYTES
+    }
+}
+
+impl Drop for Parts {
+    fn drop(&mut self) {
+        self.ending.tell(Ending::Untold);
     }
 }
 

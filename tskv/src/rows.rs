@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{TimeRange, TransactionId};
 use parking_lot::MutexGuard;
-use rowstore::{CONTROL_TABLE, Direction, Estimate, KeyRange, Page, Segment, Snapshot};
+use rowstore::{CONTROL_TABLE, Direction, Estimate, KeyRange, Memtable, Page, Segment, Snapshot};
 
 use crate::command::Change;
 use crate::commit_times::SeenCommits;
@@ -25,6 +25,15 @@ pub struct RowSnapshot {
 }
 
 impl RowSnapshot {
+    /// Returns the map as it is after some changes.
+    pub(crate) fn after(&self, changes: &[Change]) -> Self {
+        let mut newer = Memtable::default();
+        for batch in changes.iter().flat_map(Change::row_batches) {
+            newer.push(batch);
+        }
+        Self { snapshot: self.snapshot.clone().with_writes(&newer), damage: self.damage.clone() }
+    }
+
     /// See [`Snapshot::memory_runs`].
     pub fn memory_runs(&self) -> impl Iterator<Item = (usize, usize)> {
         self.snapshot.memory_runs()
@@ -85,7 +94,11 @@ impl Vnode {
         let state = self.state.lock();
         let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
         let commits = state.commits.last.of(CONTROL_TABLE, TimeRange::ALL, applied).seen_now();
-        (RowSnapshot { snapshot: self.cached_rows(&state), damage: self.damage.clone() }, commits)
+        (self.rows_of(&state), commits)
+    }
+
+    pub(crate) fn rows_of(&self, state: &State) -> RowSnapshot {
+        RowSnapshot { snapshot: self.cached_rows(state), damage: self.damage.clone() }
     }
 
     fn cached_rows(&self, state: &State) -> Snapshot {

@@ -25,12 +25,14 @@ pub enum TableStatus {
 }
 
 type Lookup = dyn Fn(TableId) -> TableStatus + Send + Sync;
+type OlderLookup = dyn Fn(TableId) -> Option<Arc<TableSchema>> + Send + Sync;
 type WindowLookup = dyn Fn(TableId) -> Option<WindowWishes> + Send + Sync;
 
 /// Asks the catalog about tables.
 #[derive(Clone)]
 pub struct Schemas {
     lookup: Arc<Lookup>,
+    older: Arc<OlderLookup>,
     windows: Arc<WindowLookup>,
     /// The newest version of the catalog that a transaction of the vnode names; 0 without transactions.
     committed: Arc<AtomicU64>,
@@ -43,6 +45,7 @@ impl Schemas {
     pub fn new(lookup: impl Fn(TableId) -> TableStatus + Send + Sync + 'static) -> Self {
         Self {
             lookup: Arc::new(lookup),
+            older: Arc::new(|_| None),
             windows: Arc::new(|_| None),
             committed: Arc::default(),
             current_until: Arc::new(u64::MAX.into()),
@@ -59,6 +62,15 @@ impl Schemas {
         Self { windows: Arc::new(lookup), ..self }
     }
 
+    /// Asks `lookup` for the oldest definition of a table that a snapshot may read. Its rows and columns are kept.
+    #[must_use]
+    pub fn with_snapshots(
+        self,
+        lookup: impl Fn(TableId) -> Option<Arc<TableSchema>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { older: Arc::new(lookup), ..self }
+    }
+
     pub(crate) fn windows(&self, table: TableId) -> Option<WindowWishes> {
         (self.windows)(table).map(WindowWishes::normalized)
     }
@@ -68,7 +80,19 @@ impl Schemas {
         Self::new(|_| TableStatus::Unknown)
     }
 
+    /// Returns what must be kept of a table.
     pub(crate) fn table(&self, table: TableId) -> TableStatus {
+        // The catalog is asked first: a snapshot that is taken later has a newer one.
+        let present = self.present_table(table);
+        match (self.older)(table.owner()) {
+            None => present,
+            Some(_) if table.is_of_state_rows() => TableStatus::Unknown,
+            Some(older) => TableStatus::Live(older),
+        }
+    }
+
+    /// Returns what the catalog says of a table now, on which replicas agree.
+    pub(crate) fn present_table(&self, table: TableId) -> TableStatus {
         match (self.lookup)(table.owner()) {
             // State rows go with their table, but have other fields.
             TableStatus::Live(_) if table.is_of_state_rows() => TableStatus::Unknown,

@@ -1,4 +1,4 @@
-//! All series tables of a vnode at one moment, so that the scans of a statement agree.
+//! All tables of a vnode at one moment, so that the scans of a statement agree.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -8,8 +8,11 @@ use bytes::Bytes;
 use model::series_key::hash_bytes;
 use model::windows::KeptStates;
 use model::{TableId, TimeRange};
+use rowstore::CONTROL_TABLE;
 
-use crate::commit_times::TableCommits;
+use crate::changed_times::{join_ranges, ranges_of};
+use crate::command::Change;
+use crate::commit_times::{SeenCommits, TableCommits};
 use crate::damage::Damage;
 use crate::decoded::DecodedCache;
 use crate::error::Result;
@@ -18,13 +21,15 @@ use crate::history::Position;
 use crate::index::{Salt, SeriesIndex, SeriesView};
 use crate::live_series::live_series;
 use crate::memcache::{TableRows, Tables};
+use crate::prepared::in_doubt::InDoubt;
 use crate::read_cost::ReadCost;
+use crate::rows::RowSnapshot;
 use crate::scan::{ScanRequest, VnodeScan};
 use crate::version::{SuperVersion, Version};
 use crate::vnode::{State, Vnode};
 
 /// Files and rows in memory. Taking it copies nothing.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Sources {
     pub(crate) version: Arc<Version>,
     /// Oldest first.
@@ -33,14 +38,17 @@ pub(crate) struct Sources {
     closed: Option<Arc<KeptStates>>,
 }
 
-/// What a vnode held when a scan was opened.
-#[derive(Debug)]
+/// What a vnode held at one moment.
+#[derive(Clone, Debug)]
 pub struct Snapshot {
     sources: Sources,
+    rows: RowSnapshot,
     applied: u64,
     commits: TableCommits,
-    /// Other tables than that of the first scan, for which a committed transaction may be missing.
-    in_doubt: BTreeSet<TableId>,
+    /// The transactions that other vnodes may show already.
+    in_doubt: Vec<InDoubt>,
+    /// The table for which the first scan has found out which of those count, and these.
+    settled: Option<(TableId, Vec<InDoubt>)>,
     series: Arc<SeriesIndex>,
     salt: Salt,
     pub(crate) decoded: Arc<DecodedCache>,
@@ -100,8 +108,7 @@ impl Sources {
 impl Vnode {
     /// Returns the address and the size of each run in its memcaches.
     pub fn memory_runs(&self) -> Vec<(usize, usize)> {
-        let series = Sources::of(&self.state.lock());
-        series.memory_runs().chain(self.row_snapshot().0.memory_runs()).collect()
+        self.snapshot().memory_runs().collect()
     }
 
     /// Like [`Self::scan`], as if the encoded writes and deletes in `held` had just been applied.
@@ -109,21 +116,26 @@ impl Vnode {
     /// # Errors
     /// Also bytes that are not such commands.
     pub fn scan_with(&self, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
+        let snapshot = Snapshot { settled: Some((request.table, Vec::new())), ..self.snapshot() };
+        Arc::new(snapshot).open(request, Vec::new(), held)
+    }
+
+    /// Pins all tables as they are now.
+    pub fn snapshot(&self) -> Snapshot {
         let state = self.state.lock();
-        let applied = state.progress.as_ref().map_or(0, |progress| progress.applied);
-        let snapshot = Snapshot {
+        Snapshot {
             sources: Sources::of(&state),
-            applied,
+            rows: self.rows_of(&state),
+            applied: state.progress.as_ref().map_or(0, |progress| progress.applied),
             commits: state.commits.last.clone(),
-            in_doubt: state.prepared.in_doubt().filter(|table| *table != request.table).collect(),
+            in_doubt: state.prepared.in_doubt(),
+            settled: None,
             series: Arc::clone(&self.series),
             salt: self.series.salt(),
             decoded: Arc::clone(&self.decoded),
             damage: self.damage.clone(),
             read_cost: Arc::clone(&self.read_cost),
-        };
-        drop(state);
-        Arc::new(snapshot).open(request, held)
+        }
     }
 }
 
@@ -135,12 +147,62 @@ impl Snapshot {
         request: ScanRequest,
         held: &[Bytes],
     ) -> Option<Result<VnodeScan>> {
-        (!self.in_doubt.contains(&request.table)).then(|| self.open(request, held))
+        let table = request.table;
+        let committed = match &self.settled {
+            Some((settled, committed)) if *settled == table => committed.as_slice(),
+            _ if self.in_doubt(table).next().is_none() => &[],
+            _ => return None,
+        };
+        let changes = changes_to(table, committed);
+        Some(changes.and_then(|(changes, _)| self.open(request, changes, held)))
+    }
+
+    /// Returns the transactions on a table that were prepared and not resolved. `CONTROL_TABLE` stands for all
+    /// ordinary tables.
+    pub fn in_doubt(&self, table: TableId) -> impl Iterator<Item = &InDoubt> {
+        self.in_doubt.iter().filter(move |one| one.changes_table(table))
+    }
+
+    /// Opens a scan as if some of those transactions, and then the held changes, were applied. Blocks on the disk.
+    ///
+    /// # Errors
+    /// As [`Vnode::scan_with`]; a large transaction.
+    pub fn scan_after(
+        mut self: Arc<Self>,
+        request: ScanRequest,
+        committed: &[InDoubt],
+        held: &[Bytes],
+    ) -> Result<VnodeScan> {
+        let table = request.table;
+        let (changes, ranges) = changes_to(table, committed)?;
+        if self.in_doubt(table).next().is_some() {
+            let Self { commits, applied, settled, .. } = Arc::make_mut(&mut self);
+            *settled = Some((table, committed.to_vec()));
+            if !ranges.is_empty() {
+                // No log leads to this position, so whoever stores it must compute this bucket again.
+                Arc::make_mut(&mut commits.history).note(table, *applied, &ranges, rand::random());
+            }
+        }
+        self.open(request, changes, held)
+    }
+
+    /// Returns the ordinary tables as if some of those transactions were applied.
+    ///
+    /// # Errors
+    /// A large transaction.
+    pub fn rows_after(&self, committed: &[InDoubt]) -> Result<(RowSnapshot, SeenCommits)> {
+        let commits = self.commits.of(CONTROL_TABLE, TimeRange::ALL, self.applied).seen_now();
+        Ok((self.rows.after(&changes_of(committed)?), commits))
     }
 
     /// Returns the address and the size of each run that it keeps in memory.
     pub fn memory_runs(&self) -> impl Iterator<Item = (usize, usize)> {
-        self.sources.memory_runs()
+        self.sources.memory_runs().chain(self.rows.memory_runs())
+    }
+
+    /// Returns the log index that it stands for.
+    pub fn applied(&self) -> u64 {
+        self.applied
     }
 
     /// Returns how many series the vnode has.
@@ -157,16 +219,57 @@ impl Snapshot {
         hash_bytes(&bytes)
     }
 
-    fn open(self: Arc<Self>, request: ScanRequest, held: &[Bytes]) -> Result<VnodeScan> {
+    fn open(
+        self: Arc<Self>,
+        request: ScanRequest,
+        committed: Vec<Change>,
+        held: &[Bytes],
+    ) -> Result<VnodeScan> {
         let commits = self.commits.of(request.table, request.times, self.applied);
         let mut pinned = self.sources.pin(request.table);
         // After the pin: rows pinned have their series already.
         let mut series = SeriesView::new(&self.series, self.salt);
-        held::overlay(&mut pinned, &mut series, request.table, held)?;
+        held::overlay(&mut pinned, &mut series, request.table, committed, held)?;
         let cell = OnceCell::new();
         let live = || cell.get_or_init(|| live_series(&pinned, &request, &self.decoded)).as_ref();
         let ids = self.damage.note(series.matching(request.table, &request.filter, &live))?;
         VnodeScan::new(pinned, (ids, series), request, self, commits)
+    }
+}
+
+fn changes_of(transactions: &[InDoubt]) -> Result<Vec<Change>> {
+    let mut all = Vec::new();
+    for transaction in transactions {
+        all.extend(transaction.changes()?);
+    }
+    Ok(all)
+}
+
+/// Returns the changes of some transactions to a table, and the times that these touch.
+fn changes_to(table: TableId, transactions: &[InDoubt]) -> Result<(Vec<Change>, Vec<TimeRange>)> {
+    let (mut changes, mut ranges) = (changes_of(transactions)?, Vec::new());
+    changes.retain(|change| {
+        let changed = changed_times(change, table);
+        ranges.extend_from_slice(&changed);
+        !changed.is_empty()
+    });
+    join_ranges(&mut ranges, 1);
+    Ok((changes, ranges))
+}
+
+/// Returns ranges that hold all rows of a table which a change touches.
+fn changed_times(change: &Change, table: TableId) -> Vec<TimeRange> {
+    match change {
+        Change::DeleteMatching { table: own, times, .. } | Change::Expire { table: own, times } => {
+            Vec::from_iter((*own == table && !times.is_empty()).then_some(*times))
+        }
+        Change::Fill { table: own, .. } => {
+            Vec::from_iter((*own == table).then_some(TimeRange::ALL))
+        }
+        _ => {
+            let batches = change.batches().into_iter().filter(|points| points.table == table);
+            batches.flat_map(|points| ranges_of(&points.times)).collect()
+        }
     }
 }
 

@@ -471,7 +471,7 @@ impl Vnode {
     }
 
     fn resolve(&self, state: &mut State, index: u64, resolve: Resolve) -> Result<()> {
-        let parts = state.prepared.take(resolve.transaction);
+        let parts = state.prepared.take(&resolve);
         if resolve.is_committed {
             self.commit_parts(state, index, &parts, &resolve)?;
         }

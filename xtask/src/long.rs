@@ -11,6 +11,7 @@ const RUNS: &[&str] = &[
     "kill_9_loses CNOSDB_KILL_CYCLES=200",
     "no_seed_breaks CNOSDB_SIM_SEEDS=5000",
     "no_fault_splits CNOSDB_BANK_SEEDS=10000",
+    "every_snapshot_is_a_prefix CNOSDB_ORDER_SEEDS=2000",
     "sql_transactions_stay CNOSDB_SQL_SEEDS=2000",
     "groups_serve_while CNOSDB_LASTING_SEEDS=2000",
     "two_healthy_nodes CNOSDB_LASTING_SEEDS=2000",

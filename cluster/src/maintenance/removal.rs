@@ -1,6 +1,7 @@
 //! Removes the files and log entries of the vnodes that the catalog has dropped or moved away.
 //!
-//! A rewrite of such a vnode is cancelled. A statement that still holds it delays only its removal.
+//! A rewrite of such a vnode is cancelled. A statement that still holds it delays only its removal, and so does a
+//! snapshot that has its bucket.
 //! What is left when the node stops is removed at the next start.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,7 +39,11 @@ pub(super) async fn run(
         }
         for (vnode, directory) in std::mem::take(&mut pending) {
             cluster.held.locks.unlock_vnode(vnode);
-            if cluster.compactions.turns.cancel(vnode) || !cluster.vnodes.close(vnode).await {
+            cluster.versions.forget_commits(vnode);
+            if cluster.compactions.turns.cancel(vnode)
+                || cluster.versions.retaining(&known, vnode).is_some()
+                || !cluster.vnodes.close(vnode).await
+            {
                 pending.insert(vnode, directory);
             } else if let Err(error) = remove_closed(&cluster, vnode, directory).await {
                 tracing::error!(%vnode, %error, "a dropped vnode is left on disk");
@@ -118,6 +123,7 @@ fn remove_empty(disk: &dyn tskv::disk::Disk, directories: &BTreeSet<PathBuf>) {
 async fn remove_closed(cluster: &Cluster, vnode: VnodeId, directory: PathBuf) -> Result<()> {
     cluster.records.forget(vnode);
     cluster.thin.forget(vnode);
+    cluster.versions.forget(vnode);
     cluster.vnodes.sizes.forget(vnode);
     cluster.vnodes.budget.take_carryover(vnode);
     cluster.compactions.deferred.lock().remove(&vnode);

@@ -228,6 +228,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, mut stop: oneshot::Receiver<()>) 
             }
         }
         cluster.held.expire();
+        cluster.versions.expire(Some(tokio::time::Instant::now()));
         if deferred_sync::is_due(&cluster) {
             writers.begin_one("sync", &cluster, deferred_sync::run);
         }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use replication::transport::{Answers, CallError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tskv::{ScanColumn, ScanRequest, VnodeScan};
+use tskv::{ScanRequest, VnodeScan};
 
 use crate::Cluster;
 use crate::error::{Error, Result, SentFailure};
@@ -25,9 +25,9 @@ use crate::read::moments::scan_snapshot;
 use crate::read::pinned_memory::MemoryRuns;
 use crate::read::{Scan, SetScan, UNCONFIRMED, wire_batch};
 use crate::replicas::vnodes::HostedVnode;
-use crate::replicas::waits::{APPLY_TIMEOUT, read_index, wait_for_resolved};
+use crate::replicas::waits::{APPLY_TIMEOUT, wait_for_resolved};
 use crate::rpc::service::Handler;
-use crate::rpc::{Answered, Response, decode};
+use crate::rpc::{Answered, LockId, Response, decode};
 
 /// The most scans pinned for others.
 const SCANS_MAX: usize = 10_000;
@@ -89,8 +89,13 @@ impl Handler for ReadRequest {
             Self::OpenScanAt { earlier, scan } => {
                 return cluster.open_scan_at(earlier, scan, &payload).await;
             }
-            Self::ReadIndex { vnode } => {
-                let index = read_index(&*cluster.vnode_by_id(vnode).await?).await?;
+            Self::OpenVersion { version, scan } => {
+                let asked = scan.map(|scan| request_of(scan, &payload)).transpose()?;
+                let scan = asked.as_ref().map(|(request, held)| SetScan { request, held });
+                return cluster.open_version_for_others(version, scan).await;
+            }
+            Self::ReadIndex { vnode, snapshot } => {
+                let index = cluster.index_in(&*cluster.vnode_by_id(vnode).await?, snapshot).await?;
                 cluster.proposed(0, index)
             }
             Self::ChangedTimes { scan, since } => {
@@ -163,7 +168,7 @@ impl Cluster {
             None => {
                 // Before it is asked: what is acknowledged meanwhile may be missing.
                 let at = Instant::now();
-                let index = self.read_index(bucket, set).await?;
+                let index = self.read_index(bucket, set, None).await?;
                 *hosted.replica.fresh.lock() = Some((at, index));
                 index
             }
@@ -190,7 +195,7 @@ impl Cluster {
         } else {
             self.open_scan_here(&*self.vnode_by_id(vnode).await?, request).await?
         };
-        self.hold_scan(scan, &asked.columns)
+        self.hold_scan(scan)
     }
 
     async fn open_scan_at(
@@ -203,17 +208,22 @@ impl Cluster {
         let (earlier, scan) =
             (self.held.scans.renew(earlier)?, SetScan { request: &request, held: &held });
         match scan_snapshot(earlier.snapshot(), scan).await? {
-            Some(scan) => self.hold_scan(scan, &request.columns),
+            Some(scan) => self.hold_scan(scan),
             None => Ok((Response::Busy, Bytes::new())),
         }
     }
 
-    /// Returns the index that holds all that a replica set has acknowledged.
-    async fn read_index(&self, bucket: &Bucket, set: &ReplicaSet) -> Result<u64> {
+    /// Returns the index that holds all that a replica set has acknowledged, or all that it has in a snapshot.
+    pub(super) async fn read_index(
+        &self,
+        bucket: &Bucket,
+        set: &ReplicaSet,
+        snapshot: Option<LockId>,
+    ) -> Result<u64> {
         let here = |hosted: Arc<HostedVnode>| async move {
-            Ok((self.proposed(0, read_index(&hosted).await?), Bytes::new()))
+            Ok((self.proposed(0, self.index_in(&hosted, snapshot).await?), Bytes::new()))
         };
-        let request = |vnode| ReadRequest::ReadIndex { vnode };
+        let request = |vnode| ReadRequest::ReadIndex { vnode, snapshot };
         match self.ask_leader((bucket, set), request, &[], here).await?.1 {
             Response::Proposed { index, .. } => Ok(index),
             other => Err(other.into_error()),
@@ -227,7 +237,7 @@ impl Cluster {
         Ok(scan.await.map_err(Error::internal)??)
     }
 
-    fn hold_scan(&self, scan: VnodeScan, columns: &[ScanColumn]) -> Answered<ReadReply> {
+    pub(super) fn hold_scan(&self, scan: VnodeScan) -> Answered<ReadReply> {
         let number = self.held.number();
         let info = ScanInfo {
             scan: number,
@@ -236,7 +246,7 @@ impl Cluster {
             ordered: scan.is_ordered(),
             exact: scan.exact(),
             commits: scan.seen_commits(),
-            states: StateReport::of(&scan, columns),
+            states: StateReport::of(&scan, &scan.request().columns),
             keeps_snapshot: true,
             has_typed_scans: true,
             position: Box::new(scan.position()),

@@ -15,8 +15,12 @@ pub(crate) const SCAN_LEASE: Duration = Duration::from_secs(120);
 /// A request about reads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ReadRequest {
-    /// The index that holds all that was acknowledged before, by a vnode that leads.
-    ReadIndex { vnode: VnodeId },
+    /// The index that holds all that was acknowledged before, by a vnode that leads; or that of its version in a snapshot.
+    ReadIndex {
+        vnode: VnodeId,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        snapshot: Option<LockId>,
+    },
     /// Pin what a scan sees, of a vnode that leads; or of one that follows and lacks nothing older than
     /// so many milliseconds.
     OpenScan {
@@ -27,14 +31,25 @@ pub(crate) enum ReadRequest {
     },
     /// Pin a scan at the moment of an earlier one; answer `Busy` if its table needs a new moment.
     OpenScanAt { earlier: u64, scan: WireScan },
+    /// Pin a scan of a vnode's version in a snapshot, or else its ordinary tables; answer `Busy` if it has none.
+    OpenVersion { version: VersionRequest, scan: Option<WireScan> },
     /// Let go of it.
     CloseScan { scan: u64 },
     /// The times of a pinned scan's table that have changed since a position, or ever.
     ChangedTimes { scan: u64, since: Option<tskv::Position> },
     /// Read ordinary tables.
     Tables(TablesRequest),
-    /// Count the memory that the snapshot of a transaction pins; answer `Busy` if it must end.
+    /// Count the memory that a transaction on a node of 0.5.0 pins; answer `Busy` if it must end.
     ReportPins { snapshot: LockId, pins: RemotePins },
+}
+
+/// Names the version of a vnode in a snapshot.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct VersionRequest {
+    pub(crate) vnode: VnodeId,
+    pub(crate) snapshot: LockId,
+    /// Whether a vnode that does not lead answers too.
+    pub(crate) may_follow: bool,
 }
 
 /// The scans and the snapshots of table sets that a node keeps for one transaction.
@@ -74,6 +89,7 @@ impl Request for ReadRequest {
         matches!(
             self,
             Self::ReadIndex { .. }
+                | Self::OpenVersion { scan: None, .. }
                 | Self::CloseScan { .. }
                 | Self::Tables(TablesRequest::Open { .. } | TablesRequest::Close { .. })
         )
@@ -117,7 +133,7 @@ pub struct PinnedScan {
 }
 
 /// A scan request on its way; the payload is the held changes, then the schema.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WireScan {
     pub(crate) table: TableId,
     pub(crate) columns: Vec<ScanColumn>,

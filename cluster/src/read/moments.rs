@@ -14,7 +14,6 @@ use tskv::{Snapshot, VnodeScan};
 
 use crate::error::{Error, Result};
 use crate::read::messages::{ReadReply, ReadRequest};
-use crate::read::pinned_memory::Pins;
 use crate::read::remote_scan::RemoteScan;
 use crate::read::{Scan, SetScan, wire, without_series};
 use crate::rpc::{Response, not_answered};
@@ -51,18 +50,6 @@ impl Moments {
         let sets = self.0.lock();
         let (_, source) = sets.get(&set)?.first.iter().find(|(table, _)| is_wanted(*table))?;
         Some(source.clone())
-    }
-
-    /// Adds the first snapshot of each replica set, which nearly all its tables share.
-    pub(crate) fn add_pins(&self, pins: &mut Pins) {
-        for (_, source) in self.0.lock().values().filter_map(|moment| moment.first.first()) {
-            match source {
-                Source::Here(snapshot) => pins.here.extend(snapshot.memory_runs()),
-                Source::There(scan) => {
-                    pins.elsewhere.entry(scan.node()).or_default().scans.push(scan.pinned().scan);
-                }
-            }
-        }
     }
 
     pub(crate) fn clear(&self) {

@@ -1,17 +1,15 @@
-//! Limits the memory that the snapshots of transactions keep from being freed on this node.
+//! Limits the memory that lasting snapshots keep from being freed on this node.
 //!
 //! A snapshot costs nothing until a flush or a merge replaces the runs that it has pinned. Each one
 //! reports regularly. If all together keep more than the budget, the largest is told to end.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::time::Duration;
 
-use model::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::Cluster;
-use crate::read::messages::RemotePins;
 use crate::rpc::LockId;
 
 /// How often a snapshot reports.
@@ -21,13 +19,6 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 
 /// The sizes of runs, by their addresses.
 pub(crate) type MemoryRuns = HashMap<usize, usize>;
-
-/// All that a snapshot pins.
-#[derive(Debug, Default)]
-pub(crate) struct Pins {
-    pub(crate) here: MemoryRuns,
-    pub(crate) elsewhere: BTreeMap<NodeId, RemotePins>,
-}
 
 /// The last report of each snapshot: its time, and the runs that no memcache has any more.
 #[derive(Debug, Default)]

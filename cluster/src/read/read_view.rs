@@ -1,57 +1,53 @@
-//! Keeps a statement from seeing half a transaction, although its scans are pinned at different moments.
+//! Gives all scans of a statement one snapshot (`read::snapshot`), unless they read a single replica set.
 //!
-//! A transaction that any replica set applied before the view began was prepared in all its sets by then, and scans
-//! wait for what is prepared: they all see it. So the scans agree if none sees a transaction applied later. Otherwise
-//! they are opened again, from the third attempt on with commits to their tables paused. No clocks are compared.
+//! A statement opens its first scans and asks for their *confirmation*. If that fails, it opens them again, in another
+//! *attempt*. Scans after the confirmation are *late*: they cannot be repeated, so their snapshot must last.
 //!
-//! Within one attempt, and after the last, each replica set is read at one moment (`read::moments`).
+//! A view without snapshots pins each replica set when it first reads it (`read::moments`), and `read::ages` checks its
+//! scans. So it is for stale reads, for readers that keep a position of each set, and beside a node of 0.5.0.
 
-use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
-use meta::Catalog;
-use model::{DatabaseId, ErrorKind, NodeId, TableId, TableSchema, TenantId, TimeRange};
+use futures::future::BoxFuture;
+use meta::{Catalog, Formats};
+use model::{DatabaseId, ErrorKind, ReplicaSetId, TableId, TableSchema, TenantId, TimeRange};
 use parking_lot::Mutex;
 use rowstore::CONTROL_TABLE;
-use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tskv::SeenCommits;
 
 use crate::Cluster;
 use crate::error::{Error, Result};
-use crate::read::messages::{ReadRequest, SCAN_LEASE};
+use crate::read::ages::{NewCommits, Pause};
+use crate::read::messages::SCAN_LEASE;
 use crate::read::moments::Moments;
-use crate::read::pinned_memory::{Pins, REPORT_INTERVAL};
+use crate::read::pinned_memory::REPORT_INTERVAL;
+use crate::read::snapshot::Snapshot;
 use crate::read::table_snapshot::TableSnapshot;
 use crate::read::{ReadFrom, ReadOptions, without_series};
-use crate::rpc::{LockId, Response};
-use crate::transaction::commit_gate::DRAIN_TIMEOUT;
-use crate::transaction::messages::TransactionRequest;
 
 const ATTEMPTS_MAX: u32 = 32;
-/// A pause ends by itself after this long, plus twice the time that the last attempt took.
-const LEASE: Duration = Duration::from_secs(1);
-const LEASE_MAX: Duration = Duration::from_secs(10);
-/// The most buckets of a table that are pinned because a statement may read them.
-const ACTIVE_BUCKETS_MAX: usize = 32;
-/// So many of the newest buckets count as active although this node has none of their vnodes open.
-const RECENT_BUCKETS: usize = 4;
-/// How long a statement waits for replica sets that it may not need.
-const ANTICIPATION_TIMEOUT: Duration = Duration::from_secs(2);
+/// So many attempts follow each other at once. Later ones give a node the time to be heard of again.
+const QUICK_ATTEMPTS: u32 = 3;
+/// Each of those waits this much longer than the one before.
+const PAUSE_STEP: Duration = Duration::from_millis(10);
 
 /// Shared by the scans of one statement while they are opened.
 #[derive(Debug)]
 pub struct ReadView {
     cluster: Weak<Cluster>,
+    /// Whether it may take a snapshot.
+    has_snapshots: bool,
+    /// Whether it takes one even if its first scan reads a single replica set.
+    expects_several_sets: AtomicBool,
+    /// The tenant of its late scans.
+    late_scans: OnceLock<TenantId>,
     /// `None` once it is confirmed.
     attempt: Mutex<Option<Attempt>>,
     shared: Mutex<Arc<Shared>>,
-    /// The tables that the statement may read while it runs. `CONTROL_TABLE` stands for ordinary ones.
-    anticipated: Mutex<Vec<ExpectedScan>>,
 }
 
 /// What the scans of one attempt share, also those that are opened after its confirmation.
@@ -59,28 +55,64 @@ pub struct ReadView {
 pub(crate) struct Shared {
     /// Buckets that it lacks hold nothing that was acknowledged before the attempt began.
     pub(crate) catalog: Arc<Catalog>,
+    /// It ends with the confirmation, unless late scans are expected.
+    snapshot: Mutex<Option<Arc<Snapshot>>>,
+    /// Held while that is taken.
+    taking: tokio::sync::Mutex<()>,
     pub(crate) moments: Moments,
     pub(crate) began: Instant,
-    /// Whether a table was first read in some replica set after the confirmation.
+    /// Whether a late scan may have read rows that are newer than the catalog.
     pub(crate) has_late_moments: AtomicBool,
     /// Whether a scan after the confirmation has seen a newer commit in two phases, as those with the catalog are.
     has_late_commits: AtomicBool,
-    /// The databases that were pinned as a whole.
+    /// The databases that it has as a whole.
     fixed: OnceLock<Vec<DatabaseId>>,
-    /// The ordinary tables of those, and of the databases that are anticipated.
+    /// The ordinary tables that its late scans read.
     ordinary: Mutex<Vec<(DatabaseId, TableSnapshot)>>,
     /// Whether it has given up all that it had pinned.
     is_evicted: AtomicBool,
-    /// The tables that were pinned for all times before the confirmation.
+    /// The tables that it has for all times.
     whole_tables: OnceLock<Vec<TableId>>,
-    /// Keeps the moments of other nodes while the statement runs. It ends with the view.
+    /// Keeps its leases while the statement runs. It ends with the view.
     renewal: Mutex<JoinSet<()>>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    number: u32,
+    /// The version of the catalog that is known to need no waiting for.
+    catalog_version: u64,
+    /// A table that is read twice is here twice.
+    tables: Vec<TableId>,
+    /// The times of the scans of series tables.
+    scanned_times: Vec<(DatabaseId, TimeRange)>,
+    /// One for all ordinary tables of a database, so that they agree.
+    ordinary: Vec<(DatabaseId, TableSnapshot)>,
+    /// What it has read without a snapshot, although it may take one.
+    direct: Option<DirectRead>,
+    /// Whether a scan is known to disagree with the others.
+    is_spoiled: bool,
+    /// Whether its snapshot has waited for large commits.
+    has_waited: bool,
+    new_commits: NewCommits,
+    /// The newest version of the catalog that a transaction in the scans names.
+    catalog_wanted: u64,
+    pause: Option<Pause>,
+}
+
+/// The scans of an attempt that needs no snapshot: they read at most one replica set, at one log index.
+#[derive(Clone, Copy, Debug, Default)]
+struct DirectRead {
+    set: Option<ReplicaSetId>,
+    applied: Option<u64>,
 }
 
 impl Shared {
     fn begin(cluster: &Cluster) -> Arc<Self> {
         Arc::new(Self {
             catalog: cluster.meta.catalog(),
+            snapshot: Mutex::default(),
+            taking: tokio::sync::Mutex::default(),
             moments: Moments::default(),
             began: Instant::now(),
             has_late_moments: AtomicBool::new(false),
@@ -93,9 +125,19 @@ impl Shared {
         })
     }
 
-    fn fix(&self, snapshots: Vec<(DatabaseId, TableSnapshot)>) {
-        self.fixed.get_or_init(|| snapshots.iter().map(|(database, _)| *database).collect());
-        *self.ordinary.lock() = snapshots;
+    fn snapshot(&self) -> Option<Arc<Snapshot>> {
+        self.snapshot.lock().clone()
+    }
+
+    /// Returns its snapshot, if that has a database.
+    pub(crate) fn snapshot_of(&self, now: &Catalog, database: DatabaseId) -> Option<Arc<Snapshot>> {
+        let tenant = now.database_by_id(database)?.tenant;
+        self.snapshot().filter(|snapshot| snapshot.tenant == tenant)
+    }
+
+    /// Returns the catalog that goes with its rows.
+    fn catalog_of_rows(&self) -> Arc<Catalog> {
+        Arc::clone(self.snapshot.lock().as_ref().map_or(&self.catalog, |own| &own.catalog))
     }
 
     /// Refuses a read that may have missed the pins. So it is called after they are looked up.
@@ -103,30 +145,8 @@ impl Shared {
         if self.is_evicted.load(Ordering::Acquire) { Err(Error::SnapshotEvicted) } else { Ok(()) }
     }
 
-    /// Tells the nodes what the snapshot pins there, until it ends or one of them has no room for it.
-    async fn report_pins(shared: Weak<Self>, cluster: Weak<Cluster>, snapshot: LockId) {
-        loop {
-            tokio::time::sleep(REPORT_INTERVAL).await;
-            let Some((shared, cluster)) = shared.upgrade().zip(cluster.upgrade()) else { return };
-            let mut pins = Pins::default();
-            shared.moments.add_pins(&mut pins);
-            shared.ordinary.lock().iter().for_each(|(_, tables)| tables.add_pins(&mut pins));
-            let mut has_room = cluster.held.memory.admit(&cluster, snapshot, pins.here);
-            for (node, pins) in pins.elsewhere {
-                let Some(peers) = &cluster.peers else { break };
-                let request = ReadRequest::ReportPins { snapshot, pins };
-                let answer = peers.ask(node, &request, &[], REPORT_INTERVAL).await;
-                has_room &= !matches!(answer, Ok((Response::Busy, _)));
-            }
-            if !has_room {
-                shared.is_evicted.store(true, Ordering::Release);
-                shared.moments.clear();
-                return shared.ordinary.lock().clear();
-            }
-        }
-    }
-
-    /// Refuses a scan that would miss rows which the view of a transaction has: they are in a newer table, or their bucket has expired.
+    /// Refuses a scan that would miss rows which the view of a transaction has: they are in a newer table, or their
+    /// bucket has expired. A snapshot keeps a dropped bucket, but a view would show its rows as sealed states too.
     pub(crate) fn check_repeatable(
         &self,
         now: &Catalog,
@@ -135,18 +155,19 @@ impl Shared {
         times: TimeRange,
     ) -> Result<()> {
         let Some(tables) = self.fixed.get().and(self.whole_tables.get()) else { return Ok(()) };
-        if tables.contains(&table)
-            && self.catalog.buckets(database, times).iter().all(|old| stays(old, now))
-        {
+        let is_kept = |old: &meta::Bucket| {
+            now.bucket(old.id).is_none() && self.snapshot().is_some() && !seals(now, database)
+        };
+        let buckets = self.catalog_of_rows().buckets(database, times);
+        if tables.contains(&table) && buckets.iter().all(|old| stays(old, now) || is_kept(old)) {
             return Ok(());
         }
-        let name = now.table_by_id(table).map_or("", |one| &one.name);
-        Err(Error::SnapshotOutdated { table: name.to_owned() })
+        Err(outdated(now, table))
     }
 
     /// Returns whether a table has taken the place of another since a statement began. Its moments lack those rows.
     pub(crate) fn precedes_rewrite(&self, now: &Catalog, table: TableId) -> bool {
-        let (then, is_of_statement) = (&self.catalog, self.fixed.get().is_none());
+        let (then, is_of_statement) = (self.catalog_of_rows(), self.fixed.get().is_none());
         let replaces_another = |new: &Arc<TableSchema>| {
             let old = then.table_by_object_id(new.object_id()).filter(|old| !old.is_copy());
             old.or_else(|| then.relation(new.database, &new.name))
@@ -167,107 +188,65 @@ impl Shared {
             || self.whole_tables.get().is_some_and(|all| all.contains(&table))
     }
 
-    fn start_renewal(self: &Arc<Self>) {
-        let (mut renewal, shared) = (self.renewal.lock(), Arc::downgrade(self));
+    fn start_renewal(self: &Arc<Self>, cluster: &Weak<Cluster>) {
+        let mut renewal = self.renewal.lock();
         if renewal.is_empty() {
-            renewal.spawn(async move {
-                loop {
-                    tokio::time::sleep(SCAN_LEASE / 3).await;
-                    let Some(shared) = shared.upgrade() else { return };
-                    shared.moments.renew().await;
-                }
-            });
+            renewal.spawn(Self::keep_leases(Arc::downgrade(self), Weak::clone(cluster)));
         }
     }
-}
 
-#[derive(Debug)]
-struct Attempt {
-    number: u32,
-    began: Instant,
-    catalog_version: u64,
-    /// A table that is read twice is here twice.
-    tables: Vec<TableId>,
-    /// The times of the scans of series tables.
-    scanned_times: Vec<(DatabaseId, TimeRange)>,
-    /// What the statement will scan while it runs.
-    expected: Vec<ExpectedScan>,
-    /// How many of the anticipated tables are pinned.
-    anticipated_count: usize,
-    scans: usize,
-    /// One for all ordinary tables of a database, so that they agree.
-    snapshots: Vec<(DatabaseId, TableSnapshot)>,
-    saw_new_one_phase: bool,
-    saw_new_two_phase: bool,
-    /// The newest version of the catalog that a transaction in the scans names.
-    catalog_wanted: u64,
-    pause: Option<Pause>,
-}
-
-/// A scan that a statement opens while it runs, as a subquery does for each outer row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ExpectedScan {
-    /// The table's database.
-    pub database: DatabaseId,
-    /// The table.
-    pub table: TableId,
-    /// The times to pin before the statement runs. Other replica sets are pinned when first read.
-    pub times: TimeRange,
-    /// Which replicas it reads.
-    pub from: ReadFrom,
-}
-
-/// Ends a pause on all nodes when dropped.
-#[derive(Debug)]
-struct Pause {
-    cluster: Arc<Cluster>,
-    id: LockId,
-    runtime: Handle,
+    /// Renews its snapshot and its moments, until it ends or a node has no room for it.
+    async fn keep_leases(shared: Weak<Self>, cluster: Weak<Cluster>) {
+        let mut moments_renewed = Instant::now();
+        loop {
+            sleep(REPORT_INTERVAL).await;
+            let Some((shared, cluster)) = shared.upgrade().zip(cluster.upgrade()) else { return };
+            if let Some(snapshot) = shared.snapshot()
+                && !snapshot.renew(&cluster).await
+            {
+                shared.is_evicted.store(true, Ordering::Release);
+                snapshot.end();
+                shared.moments.clear();
+                return shared.ordinary.lock().clear();
+            }
+            if moments_renewed.elapsed() >= SCAN_LEASE / 3 {
+                moments_renewed = Instant::now();
+                shared.moments.renew().await;
+            }
+        }
+    }
 }
 
 impl Cluster {
     /// Begins the view of a statement, before it looks up its tables.
     pub fn read_view(&self) -> ReadView {
-        let attempt = Mutex::new(Some(Attempt::begin(self, 1, None)));
-        ReadView {
-            cluster: Weak::clone(&self.this),
-            attempt,
-            shared: Mutex::new(Shared::begin(self)),
-            anticipated: Mutex::default(),
-        }
+        self.read_view_from(ReadFrom::Leader)
     }
 
-    async fn tell_coordinators(&self, request: &TransactionRequest) {
-        let Some(peers) = &self.peers else { return };
-        let mut others: Vec<NodeId> = self.meta.catalog().nodes().map(|node| node.id).collect();
-        others.retain(|node| *node != self.config.node);
-        let told = others.into_iter().map(|node| async move {
-            if let Err(error) = peers.ask(node, request, &[], 2 * DRAIN_TIMEOUT).await {
-                tracing::debug!(%node, %error, "a node does not hear of a pause of commits");
-            }
-        });
-        join_all(told).await;
+    /// Does the same for a session that may allow stale reads.
+    pub fn read_view_from(&self, from: ReadFrom) -> ReadView {
+        let are_kept = self.peers.is_none() || self.meta.catalog().uses_formats(Formats::SNAPSHOTS);
+        ReadView::begin(self, are_kept && !from.may_lag())
+    }
+
+    /// Begins a view that takes no snapshot: it sees each replica set as that is when it first reads it.
+    pub fn pinning_view(&self) -> ReadView {
+        ReadView::begin(self, false)
     }
 }
 
+/// Views for several statements.
 impl ReadView {
-    /// Returns whether its scans are being opened again, perhaps while commits wait.
-    pub fn is_repeated(&self) -> bool {
-        self.attempt.lock().as_ref().is_some_and(|attempt| attempt.number > 1)
-    }
-
     /// Pins all replica sets of some databases. The caller makes sure that they agree, and that no
     /// transaction is in doubt there.
     pub(crate) async fn fixed(cluster: &Cluster, databases: &[DatabaseId]) -> Result<Self> {
-        let (view, mut fixed) = (cluster.read_view(), Vec::new());
+        let (view, mut ordinary) = (cluster.pinning_view(), Vec::new());
         for database in databases.iter().copied() {
-            let (table, times, from) = (CONTROL_TABLE, TimeRange::ALL, ReadFrom::Leader);
-            view.pin(vec![ExpectedScan { database, table, times, from }]).await?;
-            fixed.push((database, cluster.table_snapshot(database, None).await?));
+            view.pin(cluster, database, CONTROL_TABLE).await?;
+            ordinary.push((database, cluster.table_snapshot(database, None).await?));
         }
         *view.attempt.lock() = None;
-        view.shared().fix(fixed);
-        view.shared().start_renewal();
+        view.fix(databases.to_vec(), ordinary);
         Ok(view)
     }
 
@@ -281,7 +260,10 @@ impl ReadView {
         series: &[(DatabaseId, TableId)],
         ordinary: &[DatabaseId],
     ) -> Result<(Self, Vec<(DatabaseId, TableSnapshot)>)> {
-        let (view, times, from) = (cluster.read_view(), TimeRange::ALL, ReadFrom::Leader);
+        let (view, catalog) = (cluster.read_view(), cluster.meta.catalog());
+        if let Some(database) = series.first().and_then(|(id, _)| catalog.database_by_id(*id)) {
+            view.expect_late_scans(database.tenant);
+        }
         // The view limits the attempts.
         loop {
             let mut snapshots = Vec::new();
@@ -289,12 +271,11 @@ impl ReadView {
                 snapshots.push((database, cluster.table_snapshot(database, Some(&view)).await?));
             }
             for &(database, table) in series {
-                view.expect(ExpectedScan { database, table, times, from });
+                view.pin(cluster, database, table).await?;
             }
             if view.confirm().await? {
-                view.shared()
-                    .whole_tables
-                    .get_or_init(|| series.iter().map(|(_, id)| *id).collect());
+                let tables = || series.iter().map(|(_, id)| *id).collect();
+                view.shared().whole_tables.get_or_init(tables);
                 return Ok((view, snapshots));
             }
         }
@@ -305,19 +286,33 @@ impl ReadView {
     /// # Errors
     /// As [`Self::of_tables`].
     pub async fn of_tenant(cluster: &Cluster, tenant: TenantId) -> Result<Self> {
-        let catalog = cluster.meta.catalog();
+        let view = cluster.read_view();
+        if view.expect_late_scans(tenant) {
+            while !view.confirm().await? {}
+        }
+        let catalog = view.shared().catalog_of_rows();
         let databases: Vec<_> = catalog.databases(tenant).map(|one| one.id).collect();
-        let series: Vec<_> = databases
-            .iter()
-            .flat_map(|id| catalog.tables(*id))
-            .map(|one| (one.database, one.id))
-            .collect();
-        let (view, snapshots) = Self::of_tables(cluster, &series, &databases).await?;
-        let (shared, id) = (view.shared(), cluster.held.lock_id(cluster.vnodes.session()));
-        shared.fix(snapshots);
-        let reports = Shared::report_pins(Arc::downgrade(&shared), Weak::clone(&cluster.this), id);
-        shared.renewal.lock().spawn(reports);
+        let tables = databases.iter().flat_map(|id| catalog.tables(*id));
+        let series: Vec<_> = tables.map(|one| (one.database, one.id)).collect();
+        let (view, ordinary) = match view.has_snapshots {
+            true => (view, Vec::new()),
+            false => Self::of_tables(cluster, &series, &databases).await?,
+        };
+        view.shared().whole_tables.get_or_init(|| series.iter().map(|(_, id)| *id).collect());
+        view.fix(databases, ordinary);
         Ok(view)
+    }
+
+    async fn pin(&self, cluster: &Cluster, database: DatabaseId, table: TableId) -> Result<()> {
+        let options = ReadOptions { view: Some(self), ..ReadOptions::default() };
+        cluster.scan_with(database, &without_series(table, TimeRange::ALL), options).await.map(drop)
+    }
+
+    fn fix(&self, databases: Vec<DatabaseId>, ordinary: Vec<(DatabaseId, TableSnapshot)>) {
+        let shared = self.shared();
+        shared.fixed.get_or_init(|| databases);
+        *shared.ordinary.lock() = ordinary;
+        shared.start_renewal(&self.cluster);
     }
 
     /// Returns whether it is the snapshot of a transaction, and not of a slot or a statement.
@@ -326,114 +321,220 @@ impl ReadView {
         shared.fixed.get().and(shared.whole_tables.get()).is_some()
     }
 
-    /// Returns the catalog as it was when the view was taken.
-    pub fn catalog(&self) -> Arc<Catalog> {
-        Arc::clone(&self.shared().catalog)
+    /// Returns whether it has all tables of a database, as that of a transaction or a slot does.
+    pub fn has_database(&self, database: DatabaseId) -> bool {
+        self.shared().has_database(database)
+    }
+}
+
+/// The attempts of a statement.
+impl ReadView {
+    fn begin(cluster: &Cluster, has_snapshots: bool) -> Self {
+        let shared = Shared::begin(cluster);
+        Self {
+            cluster: Weak::clone(&cluster.this),
+            has_snapshots,
+            // A node without peers takes a snapshot for less than another attempt might cost.
+            expects_several_sets: AtomicBool::new(cluster.peers.is_none()),
+            late_scans: OnceLock::new(),
+            attempt: Mutex::new(Some(Attempt::begin(1, shared.catalog.version(), None))),
+            shared: Mutex::new(shared),
+        }
     }
 
-    /// Returns whether the scans opened so far see the same transactions. If not, all must be opened again.
-    /// A later scan reads at the same moments, unless it might then see a part of a transaction.
+    /// Spares an attempt by saying, before the first scan, that others will read further replica sets.
+    pub fn expect_several_sets(&self) {
+        self.expects_several_sets.store(true, Ordering::Release);
+    }
+
+    /// Says, before the confirmation, that scans of a tenant will follow it. Returns whether they get its snapshot.
+    pub fn expect_late_scans(&self, tenant: TenantId) -> bool {
+        if self.is_confirmed() {
+            return false;
+        }
+        self.expect_several_sets();
+        self.late_scans.get_or_init(|| tenant);
+        self.shared().start_renewal(&self.cluster);
+        self.has_snapshots
+    }
+
+    /// Returns the snapshot in which some replica sets of a database are read; `None` if they are read as they are.
+    pub(crate) async fn snapshot_for(
+        &self,
+        cluster: &Cluster,
+        database: DatabaseId,
+        sets: &[ReplicaSetId],
+    ) -> Result<Option<Arc<Snapshot>>> {
+        let (shared, catalog) = (self.shared(), cluster.meta.catalog());
+        if self.has_snapshots
+            && !self.is_confirmed()
+            && let Some(tenant) = catalog.database_by_id(database).map(|one| one.tenant)
+        {
+            let _alone = shared.taking.lock().await;
+            if shared.snapshot().is_none() && self.needs_snapshot(sets) {
+                self.take_snapshot(cluster, &shared, tenant).await?;
+            }
+        }
+        Ok(shared.snapshot_of(&catalog, database))
+    }
+
+    /// Notes a read that can do without a snapshot, or that comes too late for one.
+    fn needs_snapshot(&self, sets: &[ReplicaSetId]) -> bool {
+        let Some(attempt) = &mut *self.attempt.lock() else { return false };
+        let only = attempt.direct.and_then(|direct| direct.set).or(sets.first().copied());
+        let is_one = sets.iter().all(|set| Some(*set) == only);
+        if attempt.direct.is_none()
+            && (!is_one || self.expects_several_sets.load(Ordering::Acquire))
+        {
+            return true;
+        }
+        attempt.direct.get_or_insert_default().set = only;
+        attempt.is_spoiled |= !is_one;
+        false
+    }
+
+    async fn take_snapshot(
+        &self,
+        cluster: &Cluster,
+        shared: &Shared,
+        tenant: TenantId,
+    ) -> Result<()> {
+        let late_scans = self.late_scans.get().copied();
+        let snapshot =
+            Snapshot::take(cluster, late_scans.unwrap_or(tenant), late_scans.is_some()).await?;
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            attempt.catalog_version = attempt.catalog_version.max(snapshot.catalog.version());
+            attempt.has_waited = late_scans.is_some();
+        }
+        *shared.snapshot.lock() = Some(Arc::new(snapshot));
+        Ok(())
+    }
+
+    /// Has the confirmation fail. Returns false if it is too late for that.
+    pub(crate) fn spoil(&self) -> bool {
+        self.attempt.lock().as_mut().map(|attempt| attempt.is_spoiled = true).is_some()
+    }
+
+    /// Returns whether the scans opened so far see the same commits. If not, all must be opened again.
     ///
     /// # Errors
     /// Too many attempts.
     pub fn confirm(&self) -> BoxFuture<'_, Result<bool>> {
-        let expected =
-            self.attempt.lock().as_mut().map(|attempt| std::mem::take(&mut attempt.expected));
-        if let Some(expected) = expected.filter(|expected| !expected.is_empty()) {
-            return Box::pin(async move {
-                self.pin(expected).await?;
-                self.confirm().await
-            });
-        }
-        let anticipated = self.attempt.lock().as_mut().map(|attempt| {
-            let all = self.anticipated.lock();
-            all[std::mem::replace(&mut attempt.anticipated_count, all.len())..].to_vec()
-        });
-        if let Some(scans) = anticipated.filter(|scans| !scans.is_empty()) {
-            return Box::pin(async move {
-                let pinned =
-                    tokio::time::timeout(ANTICIPATION_TIMEOUT, self.pin_active(scans)).await;
-                if !matches!(pinned, Ok(Ok(()))) {
-                    tracing::debug!(?pinned, "replica sets are pinned when first read");
-                }
-                self.confirm().await
-            });
-        }
-        let attempt = self.attempt.lock().take();
-        let failed = attempt.filter(|attempt| {
-            attempt.may_be_torn()
-                || (attempt.tables.len() > 1 && self.has_lost_sealed_rows(attempt))
-        });
-        match failed {
-            None => Box::pin(std::future::ready(Ok(true))),
-            Some(failed) => Box::pin(async move { self.begin_again(failed).await.map(|()| false) }),
-        }
-    }
-
-    /// Makes a later scan part of the view: its replica sets are pinned before the confirmation.
-    pub fn expect(&self, scan: ExpectedScan) {
-        if self.cluster.upgrade().is_some_and(|cluster| cluster.peers.is_some()) {
-            self.shared().start_renewal();
-        }
-        if let Some(attempt) = &mut *self.attempt.lock()
-            && !scan.times.is_empty()
-            && !attempt.expected.contains(&scan)
-        {
-            attempt.expected.push(scan);
-        }
-    }
-
-    /// Pins the active buckets of a table that the statement may read, before the confirmation. The
-    /// others stay closed until they are read, and one that is unavailable fails no statement.
-    pub fn anticipate(&self, table: &TableSchema, from: ReadFrom) {
-        let (database, times) = (table.database, TimeRange::ALL);
-        let table = if table.is_series() { table.id } else { CONTROL_TABLE };
-        let (scan, mut all) =
-            (ExpectedScan { database, table, times, from }, self.anticipated.lock());
-        if !all.contains(&scan) {
-            all.push(scan);
-        }
-    }
-
-    async fn pin_active(&self, scans: Vec<ExpectedScan>) -> Result<()> {
         let (Some(cluster), shared) = (self.cluster.upgrade(), self.shared()) else {
-            return Ok(());
+            return Box::pin(std::future::ready(Err(Error::internal("the node stopped"))));
         };
-        if cluster.peers.is_some() {
-            shared.start_renewal();
+        let late_scans = self.late_scans.get().copied().filter(|_| self.has_snapshots);
+        let has_read_nothing = self.attempt.lock().as_ref().is_some_and(|it| it.direct.is_none());
+        if let Some(tenant) = late_scans.filter(|_| has_read_nothing && shared.snapshot().is_none())
+        {
+            return Box::pin(async move {
+                self.take_snapshot(&cluster, &shared, tenant).await?;
+                self.confirm().await
+            });
         }
-        for scan in scans {
-            if scan.table == CONTROL_TABLE {
-                let tables = cluster.table_snapshot(scan.database, Some(self)).await?;
-                shared.ordinary.lock().push((scan.database, tables));
-                continue;
+        let Some(attempt) = self.attempt.lock().take() else {
+            return Box::pin(std::future::ready(Ok(true)));
+        };
+        if self.has_failed(&attempt, &shared, &cluster.meta.catalog()) {
+            *shared.snapshot.lock() = None;
+            return Box::pin(async move {
+                self.begin_again(cluster, attempt, shared.began).await.map(|()| false)
+            });
+        }
+        match self.late_scans.get() {
+            Some(_) => *shared.ordinary.lock() = attempt.ordinary,
+            None => *shared.snapshot.lock() = None,
+        }
+        Box::pin(std::future::ready(Ok(true)))
+    }
+
+    fn has_failed(&self, attempt: &Attempt, shared: &Shared, now: &Catalog) -> bool {
+        let (then, has_late_scans) = (&shared.catalog, self.late_scans.get().is_some());
+        let may_disagree = match shared.snapshot() {
+            Some(snapshot) => {
+                // Late scans are planned with the earlier catalog.
+                let is_newer = snapshot.catalog.version() != then.version();
+                let cannot_last = (snapshot.has_large_commit && !attempt.has_waited)
+                    || (is_newer && attempt.number < QUICK_ATTEMPTS);
+                has_late_scans && cannot_last
             }
-            let active = active_times(&cluster, &shared.catalog, scan.database).into_iter();
-            self.pin(active.map(|times| ExpectedScan { times, ..scan }).collect()).await?;
+            // An earlier commit may lie in a bucket that was created meanwhile.
+            None if self.has_snapshots => {
+                attempt.direct.is_some() && (has_late_scans || now.version() != then.version())
+            }
+            None => attempt.new_commits.may_be_torn(attempt.tables.len()),
+        };
+        may_disagree
+            || attempt.is_spoiled
+            // The rest of a transaction may be in a bucket that this node did not know yet.
+            || attempt.catalog_wanted > attempt.catalog_version
+            || (attempt.tables.len() > 1 && attempt.has_lost_sealed_rows(then, now))
+    }
+
+    async fn begin_again(
+        &self,
+        cluster: Arc<Cluster>,
+        failed: Attempt,
+        began: Instant,
+    ) -> Result<()> {
+        let Attempt { number, tables, mut pause, .. } = failed;
+        if number >= ATTEMPTS_MAX {
+            let message = format!("{number} attempts to read saw no consistent state: try again");
+            return Err(Error::of_kind(ErrorKind::Unavailable, message));
         }
+        if self.has_snapshots && number >= QUICK_ATTEMPTS {
+            sleep(PAUSE_STEP * number).await;
+        } else if !self.has_snapshots && number > 1 {
+            let pause = pause.get_or_insert_with(|| Pause::new(Arc::clone(&cluster)));
+            pause.extend(tables, began.elapsed()).await;
+        }
+        let mut known = failed.catalog_version;
+        if failed.catalog_wanted > known.max(cluster.meta.catalog().version()) {
+            if cluster.meta.wait_for_majority().await? < failed.catalog_wanted {
+                // The catalog was put back to an older state, so there is nothing to wait for.
+                known = failed.catalog_wanted;
+            }
+            cluster.meta.refresh().await;
+        }
+        self.expect_several_sets();
+        let shared = Shared::begin(&cluster);
+        // Its scans may take longer to open than a lease lasts.
+        shared.start_renewal(&self.cluster);
+        let next = Attempt::begin(number + 1, known.max(shared.catalog.version()), pause);
+        *self.shared.lock() = shared;
+        *self.attempt.lock() = Some(next);
         Ok(())
     }
 
-    async fn pin(&self, expected: Vec<ExpectedScan>) -> Result<()> {
-        let Some(cluster) = self.cluster.upgrade() else { return Ok(()) };
-        for ExpectedScan { database, table, times, from } in expected {
-            let options = ReadOptions { from, held: &[], view: Some(self) };
-            cluster.scan_with(database, &without_series(table, times), options).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether the moments of its first scans are final.
+    /// Returns whether its first scans are final.
     pub fn is_confirmed(&self) -> bool {
         self.attempt.lock().is_none()
     }
 
-    /// Returns whether it has pinned all tables of a database, as that of a transaction or a slot does.
-    pub fn has_database(&self, database: DatabaseId) -> bool {
-        self.shared().has_database(database)
+    /// Returns whether its scans are being opened again, perhaps while commits wait.
+    pub fn is_repeated(&self) -> bool {
+        !self.has_snapshots && self.attempt.lock().as_ref().is_some_and(|it| it.number > 1)
+    }
+}
+
+/// What scans ask, and tell.
+impl ReadView {
+    /// Returns the catalog as it was when the view was taken.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        let shared = self.shared();
+        match shared.fixed.get() {
+            Some(_) => shared.catalog_of_rows(),
+            None => Arc::clone(&shared.catalog),
+        }
     }
 
-    /// Returns whether it has pinned a replica set only after its confirmation.
+    /// Returns the catalog of the snapshot that a scan would read now, if that is a late one.
+    pub fn catalog_of_late_scans(&self) -> Option<Arc<Catalog>> {
+        let snapshot = self.is_confirmed().then(|| self.shared().snapshot()).flatten()?;
+        Some(Arc::clone(&snapshot.catalog))
+    }
+
+    /// Returns whether a late scan may have read rows that are newer than its catalog.
     pub fn has_late_moments(&self) -> bool {
         self.shared().has_late_moments.load(Ordering::Acquire)
     }
@@ -470,102 +571,80 @@ impl ReadView {
         }
     }
 
-    /// Returns whether a bucket of the scans has been dropped or downsampled since the attempt began. That counts as a
-    /// commit, because a view has moved its rows to sealed states, which the statement may have read before.
-    fn has_lost_sealed_rows(&self, attempt: &Attempt) -> bool {
-        let Some(now) = self.cluster.upgrade().map(|cluster| cluster.meta.catalog()) else {
-            return false;
-        };
-        let then = self.catalog();
-        let has_expired = |old: &Arc<meta::Bucket>| !stays(old, &now);
-        then.version() != now.version()
-            && attempt.scanned_times.iter().any(|&(database, times)| {
-                now.views(database).any(|view| now.sealed_age(view).is_some())
-                    && then.buckets(database, times).iter().any(has_expired)
-            })
-    }
-
-    /// Notes a scan that was just opened. Any delay makes its transactions look newer, which is safe.
+    /// Notes a scan that was just opened.
     pub(crate) fn note_scan(&self, seen: SeenCommits) {
-        if let Some(attempt) = &mut *self.attempt.lock() {
-            let began = attempt.began;
-            let is_new = |age: Option<Duration>| age.is_some_and(|age| age <= began.elapsed());
-            attempt.scans += 1;
-            attempt.saw_new_one_phase |= is_new(seen.one_phase);
-            attempt.saw_new_two_phase |= is_new(seen.two_phase);
-            attempt.catalog_wanted = attempt.catalog_wanted.max(seen.catalog_version);
-            return;
-        }
         let shared = self.shared();
-        if seen.two_phase.is_some_and(|age| age <= shared.began.elapsed()) {
+        if let Some(attempt) = &mut *self.attempt.lock() {
+            attempt.new_commits.note(seen, shared.began.elapsed());
+            attempt.catalog_wanted = attempt.catalog_wanted.max(seen.catalog_version);
+            if let Some(direct) = &mut attempt.direct {
+                attempt.is_spoiled |= *direct.applied.get_or_insert(seen.applied) != seen.applied;
+            }
+        } else if seen.two_phase.is_some_and(|age| age <= shared.began.elapsed()) {
             shared.has_late_commits.store(true, Ordering::Release);
         }
     }
 
     pub(crate) fn table_snapshot(&self, database: DatabaseId) -> Option<TableSnapshot> {
-        let shared = self.shared();
-        let fixed = shared
-            .ordinary
-            .lock()
-            .iter()
-            .find(|(id, _)| *id == database)
-            .map(|(_, tables)| tables.clone());
-        fixed.or_else(|| self.attempt.lock().as_ref()?.snapshot_of(database))
+        let lasting = tables_of(&self.shared().ordinary.lock(), database);
+        lasting.or_else(|| tables_of(&self.attempt.lock().as_ref()?.ordinary, database))
     }
 
-    /// Notes a snapshot that was just pinned. Returns the one to use: another may have been pinned meanwhile.
+    /// Notes ordinary tables that were just pinned. Returns those to use: others may have been pinned meanwhile.
     pub(crate) fn note_table_snapshot(
         &self,
         database: DatabaseId,
-        snapshot: TableSnapshot,
-        seen: SeenCommits,
+        tables: TableSnapshot,
+        seen: Option<SeenCommits>,
     ) -> TableSnapshot {
+        let shared = self.shared();
         if let Some(attempt) = &mut *self.attempt.lock() {
-            if let Some(first) = attempt.snapshot_of(database) {
+            if let Some(first) = tables_of(&attempt.ordinary, database) {
                 return first;
             }
-            attempt.snapshots.push((database, snapshot.clone()));
+            attempt.ordinary.push((database, tables.clone()));
             attempt.tables.push(CONTROL_TABLE);
+        } else if self.late_scans.get().is_some() {
+            shared.ordinary.lock().push((database, tables.clone()));
         }
         // A commit in one phase changes this table set alone, which is pinned only once.
-        self.note_scan(SeenCommits { one_phase: None, ..seen });
-        snapshot
+        if let Some(seen) = seen {
+            self.note_scan(SeenCommits { one_phase: None, ..seen });
+        }
+        tables
+    }
+}
+
+impl Attempt {
+    fn begin(number: u32, catalog_version: u64, pause: Option<Pause>) -> Self {
+        Self {
+            number,
+            catalog_version,
+            tables: Vec::new(),
+            scanned_times: Vec::new(),
+            ordinary: Vec::new(),
+            direct: None,
+            is_spoiled: false,
+            has_waited: false,
+            new_commits: NewCommits::default(),
+            catalog_wanted: 0,
+            pause,
+        }
     }
 
-    async fn begin_again(&self, failed: Attempt) -> Result<()> {
-        let Attempt { number, began, tables, mut pause, .. } = failed;
-        let Some(cluster) = self.cluster.upgrade().filter(|_| number < ATTEMPTS_MAX) else {
-            let message = format!("commits overlapped {number} attempts to read: try again");
-            return Err(Error::of_kind(ErrorKind::Unavailable, message));
-        };
-        if number > 1 {
-            let pause = pause.get_or_insert_with(|| Pause {
-                cluster: Arc::clone(&cluster),
-                id: cluster.held.lock_id(cluster.vnodes.session()),
-                runtime: Handle::current(),
-            });
-            let lease = (LEASE + 2 * began.elapsed()).min(LEASE_MAX);
-            let request =
-                TransactionRequest::PauseCommits { pause: pause.id, tables: tables.clone(), lease };
-            tokio::join!(
-                cluster.gate.pause(pause.id, tables, lease),
-                cluster.tell_coordinators(&request)
-            );
-        }
-        let mut known = failed.catalog_version;
-        if failed.catalog_wanted > known.max(cluster.meta.catalog().version()) {
-            if cluster.meta.wait_for_majority().await? < failed.catalog_wanted {
-                // The catalog was put back to an older state, so there is nothing to wait for.
-                known = failed.catalog_wanted;
-            }
-            cluster.meta.refresh().await;
-        }
-        let mut next = Attempt::begin(&cluster, number + 1, pause);
-        next.catalog_version = next.catalog_version.max(known);
-        *self.shared.lock() = Shared::begin(&cluster);
-        *self.attempt.lock() = Some(next);
-        Ok(())
+    /// Returns whether a bucket of the scans has been dropped or downsampled since the attempt began. That counts as a
+    /// commit, because a view has moved its rows to sealed states, which the statement may have read before.
+    fn has_lost_sealed_rows(&self, then: &Catalog, now: &Catalog) -> bool {
+        then.version() != now.version()
+            && self.scanned_times.iter().any(|&(database, times)| {
+                seals(now, database)
+                    && then.buckets(database, times).iter().any(|old| !stays(old, now))
+            })
     }
+}
+
+fn tables_of(all: &[(DatabaseId, TableSnapshot)], database: DatabaseId) -> Option<TableSnapshot> {
+    all.iter().find(|(of, _)| *of == database).map(|(_, tables)| tables.clone())
 }
 
 /// Returns whether a bucket of an older catalog has been neither dropped nor downsampled.
@@ -573,62 +652,13 @@ fn stays(old: &meta::Bucket, now: &Catalog) -> bool {
     now.bucket(old.id).is_some_and(|new| new.thin == old.thin)
 }
 
-/// Returns the times of the buckets that are likely to be written: a write leaves its vnodes open.
-fn active_times(cluster: &Cluster, catalog: &Catalog, database: DatabaseId) -> Vec<TimeRange> {
-    let open = cluster.vnodes.open_now();
-    let open: HashSet<_> = open.iter().map(|(_, hosted)| hosted.replica.vnode.id()).collect();
-    let buckets = catalog.buckets(database, TimeRange::ALL);
-    let active = buckets.iter().rev().enumerate().filter(|(age, bucket)| {
-        let mut vnodes = bucket.replica_sets.iter().flat_map(|set| &set.vnodes);
-        *age < RECENT_BUCKETS || vnodes.any(|vnode| open.contains(&vnode.id))
-    });
-    let mut times: Vec<_> =
-        active.take(ACTIVE_BUCKETS_MAX).map(|(_, bucket)| bucket.times).collect();
-    // Adjacent buckets are pinned together.
-    times.dedup_by(|earlier, later| {
-        let is_adjacent = earlier.max.checked_add(1) == Some(later.min);
-        later.min = if is_adjacent { earlier.min } else { later.min };
-        is_adjacent
-    });
-    times
+/// Returns whether a view of a database outlives its rows.
+fn seals(catalog: &Catalog, database: DatabaseId) -> bool {
+    catalog.views(database).any(|view| catalog.sealed_age(view).is_some())
 }
 
-impl Attempt {
-    fn begin(cluster: &Cluster, number: u32, pause: Option<Pause>) -> Self {
-        Self {
-            number,
-            began: Instant::now(),
-            catalog_version: cluster.meta.catalog().version(),
-            tables: Vec::new(),
-            scanned_times: Vec::new(),
-            expected: Vec::new(),
-            anticipated_count: 0,
-            scans: 0,
-            snapshots: Vec::new(),
-            saw_new_one_phase: false,
-            saw_new_two_phase: false,
-            catalog_wanted: 0,
-            pause,
-        }
-    }
-
-    fn snapshot_of(&self, database: DatabaseId) -> Option<TableSnapshot> {
-        self.snapshots.iter().find(|(of, _)| *of == database).map(|(_, one)| one.clone())
-    }
-
-    fn may_be_torn(&self) -> bool {
-        // The rest of a transaction may be in a bucket that this node did not know yet.
-        self.catalog_wanted > self.catalog_version
-            || (self.saw_new_two_phase && self.scans > 1)
-            || (self.saw_new_one_phase && self.tables.len() > 1)
-    }
-}
-
-impl Drop for Pause {
-    fn drop(&mut self) {
-        self.cluster.gate.leave(self.id);
-        let (cluster, request) =
-            (Arc::clone(&self.cluster), TransactionRequest::ResumeCommits { pause: self.id });
-        self.runtime.spawn(async move { cluster.tell_coordinators(&request).await });
-    }
+/// Returns the error of a scan whose snapshot lacks rows of a table.
+pub(crate) fn outdated(catalog: &Catalog, table: TableId) -> Error {
+    let name = catalog.table_by_id(table).map_or("", |one| &one.name);
+    Error::SnapshotOutdated { table: name.to_owned() }
 }

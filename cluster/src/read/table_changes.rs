@@ -128,7 +128,7 @@ async fn pin(
     if let Some(scans) = Box::pin(cluster.open_while_running(wanted, view)).await? {
         return Ok((scans, Vec::new()));
     }
-    let scans = Box::pin(cluster.open_scans(wanted, wanted.buckets(), view)).await?;
+    let scans = Box::pin(cluster.open_scans(wanted, wanted.buckets(), (view, None))).await?;
     let buckets = scans.parts.iter().map(|part| part.times).collect();
     Ok((scans, buckets))
 }

@@ -20,7 +20,6 @@ use tskv::{RowSnapshot, SeenCommits};
 use crate::Cluster;
 use crate::error::{Error, Result};
 use crate::read::messages::{ReadReply, ReadRequest, TablesRequest};
-use crate::read::pinned_memory::Pins;
 use crate::read::read_view::ReadView;
 use crate::replicas::vnodes::HostedVnode;
 use crate::rpc::{Peers, Response, not_answered};
@@ -73,19 +72,52 @@ impl Cluster {
                 // Another node may have just created it.
                 self.meta.refresh().await;
             }
-            let (source, commits) = match self.table_set(database) {
-                Some((bucket, set)) => self.pin_tables(&bucket, &set).await?,
-                None => (Source::Here(Arc::default()), SeenCommits::default()),
+            let Some(view) = view else {
+                return Ok(self.newest_tables(database).await?.0);
             };
-            let snapshot = TableSnapshot(Arc::new(source));
-            Ok(match view {
-                Some(view) => view.note_table_snapshot(database, snapshot, commits),
-                None => snapshot,
-            })
+            let (tables, seen) = self.tables_in_view(database, view).await?;
+            let tables = view.note_table_snapshot(database, tables, seen);
+            view.shared().check_not_evicted().map(|()| tables)
         })
     }
 
-    async fn pin_tables(&self, bucket: &Bucket, set: &ReplicaSet) -> Result<(Source, SeenCommits)> {
+    /// Also returns the commits that they have, unless the database has no table set.
+    async fn tables_in_view(
+        &self,
+        database: DatabaseId,
+        view: &ReadView,
+    ) -> Result<(TableSnapshot, Option<SeenCommits>)> {
+        let set = self.table_set(database).map(|(_, set)| set.id);
+        let Some(snapshot) = view.snapshot_for(self, database, set.as_slice()).await? else {
+            return self.newest_tables(database).await;
+        };
+        let is_older = snapshot.catalog.table_bucket(database).is_some();
+        let Some((bucket, set)) = self.table_set(database).filter(|_| is_older) else {
+            return Ok((TableSnapshot::here(RowSnapshot::default()), None));
+        };
+        match self.tables_in_snapshot((&bucket, &set), &snapshot).await {
+            Err(Error::SnapshotLost) if view.spoil() => {
+                Box::pin(self.newest_tables(database)).await
+            }
+            pinned => pinned.map(|(tables, seen)| (tables, Some(seen))),
+        }
+    }
+
+    async fn newest_tables(
+        &self,
+        database: DatabaseId,
+    ) -> Result<(TableSnapshot, Option<SeenCommits>)> {
+        let Some((bucket, set)) = self.table_set(database) else {
+            return Ok((TableSnapshot::here(RowSnapshot::default()), None));
+        };
+        self.pin_tables(&bucket, &set).await.map(|(tables, seen)| (tables, Some(seen)))
+    }
+
+    async fn pin_tables(
+        &self,
+        bucket: &Bucket,
+        set: &ReplicaSet,
+    ) -> Result<(TableSnapshot, SeenCommits)> {
         let pinned_here = &Mutex::new(None);
         let here = |hosted: Arc<HostedVnode>| async move {
             let pinned = host::pin(&hosted).await?;
@@ -95,12 +127,9 @@ impl Cluster {
         let request = |vnode| ReadRequest::Tables(TablesRequest::Open { vnode });
         let (node, response, _) = self.ask_leader((bucket, set), request, &[], here).await?;
         match (pinned_here.lock().take(), response, &self.peers) {
-            (Some((snapshot, commits)), ..) => Ok((Source::Here(Arc::new(snapshot)), commits)),
+            (Some((snapshot, commits)), ..) => Ok((TableSnapshot::here(snapshot), commits)),
             (None, Response::Reply(ReadReply::Tables { snapshot, commits, .. }), Some(peers)) => {
-                let remote = Remote { peers: peers.clone(), node, snapshot };
-                let (lease, dropped) = oneshot::channel();
-                tokio::spawn(remote.clone().keep(dropped));
-                Ok((Source::There { remote, _lease: lease }, commits))
+                Ok((TableSnapshot::there(peers, node, snapshot), commits))
             }
             (None, other, _) => Err(other.into_error()),
         }
@@ -108,13 +137,16 @@ impl Cluster {
 }
 
 impl TableSnapshot {
-    pub(crate) fn add_pins(&self, pins: &mut Pins) {
-        match &*self.0 {
-            Source::Here(snapshot) => pins.here.extend(snapshot.memory_runs()),
-            Source::There { remote, .. } => {
-                pins.elsewhere.entry(remote.node).or_default().tables.push(remote.snapshot);
-            }
-        }
+    pub(crate) fn here(snapshot: RowSnapshot) -> Self {
+        Self(Arc::new(Source::Here(Arc::new(snapshot))))
+    }
+
+    /// Takes over a snapshot that another node has pinned under a number.
+    pub(crate) fn there(peers: &Peers, node: NodeId, snapshot: u64) -> Self {
+        let remote = Remote { peers: peers.clone(), node, snapshot };
+        let (lease, dropped) = oneshot::channel();
+        tokio::spawn(remote.clone().keep(dropped));
+        Self(Arc::new(Source::There { remote, _lease: lease }))
     }
 
     /// Divides all keys of one space into segments.

@@ -3,8 +3,10 @@
 //! Each node removes its replica when it hears of that. A replica that is still in use then has no majority, so
 //! whatever waits for one must end by the catalog, and not by its timeout.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use meta::Catalog;
 use model::BucketId;
 
 use crate::Cluster;
@@ -17,6 +19,15 @@ impl Cluster {
     /// Refuses a bucket that the caller has from an older catalog, and that is gone.
     pub(crate) fn check_not_dropped(&self, bucket: BucketId) -> Result<()> {
         self.meta.catalog().bucket(bucket).map(drop).ok_or(Error::BucketDropped { bucket })
+    }
+
+    /// Returns a catalog that has a bucket: the present one, or else that of a snapshot which may still read it.
+    pub(crate) fn catalog_with(&self, bucket: BucketId) -> Result<Arc<Catalog>> {
+        let now = self.meta.catalog();
+        if now.bucket(bucket).is_some() {
+            return Ok(now);
+        }
+        self.versions.retaining_bucket(&now, bucket).ok_or(Error::BucketDropped { bucket })
     }
 
     /// Awaits work on a bucket until that is dropped. `BucketDropped` then replaces any other error.

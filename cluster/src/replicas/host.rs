@@ -57,7 +57,10 @@ impl Cluster {
 
     /// Returns the replica set of a vnode of this node.
     pub(crate) fn set_here(&self, vnode: VnodeId) -> Result<(Arc<Bucket>, ReplicaSet)> {
-        let catalog = self.meta.catalog();
+        let mut catalog = self.meta.catalog();
+        if catalog.replica_set_of(vnode).is_none() {
+            catalog = self.versions.retaining(&catalog, vnode).unwrap_or(catalog);
+        }
         let Some((bucket, set)) = catalog.replica_set_of(vnode) else {
             let message = format!("vnode {vnode} is not known here");
             return Err(replication::Error::NotReady(message).into());

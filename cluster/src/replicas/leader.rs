@@ -47,13 +47,31 @@ pub(crate) struct Search<'a> {
     failed: Option<Error>,
     /// Whether somebody who was asked may have done it without saying so.
     may_be_done: bool,
+    /// Whether it goes on in a dropped bucket that a snapshot keeps.
+    is_within_snapshots: bool,
 }
 
 impl<'a> Search<'a> {
     pub(crate) fn new(cluster: &'a Cluster, bucket: &'a Bucket, set: &'a ReplicaSet) -> Self {
         let hint = cluster.vnodes.leader_hint(set.id);
         let deadline = Instant::now() + DEADLINE;
-        Self { cluster, bucket, set, deadline, next: 0, hint, failed: None, may_be_done: false }
+        let (next, failed, may_be_done, is_within_snapshots) = Default::default();
+        Self {
+            cluster,
+            bucket,
+            set,
+            deadline,
+            next,
+            hint,
+            failed,
+            may_be_done,
+            is_within_snapshots,
+        }
+    }
+
+    /// Lets it go on in a dropped bucket that a snapshot keeps.
+    pub(crate) fn within_snapshots(self) -> Self {
+        Self { is_within_snapshots: true, ..self }
     }
 
     /// Returns the member to ask next.
@@ -64,6 +82,7 @@ impl<'a> Search<'a> {
         loop {
             if self.failed.is_some()
                 && let Err(dropped) = self.cluster.check_not_dropped(self.bucket.id)
+                && !(self.is_within_snapshots && self.cluster.catalog_with(self.bucket.id).is_ok())
             {
                 return Err(match self.may_be_done {
                     true => Error::Unanswered(dropped.to_string()),

@@ -125,6 +125,7 @@ impl Cluster {
         let seconds = patience.as_secs();
         let _no_change =
             tokio::time::timeout(patience, changes).await.map_err(|_| Error::Locked { seconds })?;
+        Box::pin(self.prove_versions(hosted)).await;
         Ok(hosted.group.hand_over(to.0).await?)
     }
 

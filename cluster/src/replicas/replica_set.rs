@@ -7,12 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::TableId;
-use replication::{Completion, Image, LogStore, Machine, Pieces, Proposed};
+use replication::{Completion, EntryId, Image, LogStore, Machine, Pieces, Proposed};
 use tokio::sync::Mutex;
 use tskv::wal::VnodeLog;
-use tskv::{Blocking, Candidate, Outcome, Progress, Vnode};
+use tskv::{Blocking, Candidate, CommitStep, Outcome, Progress, Vnode, commit_step};
 
 use crate::replicas::copies::FetchPacer;
+use crate::replicas::versions::{Turn, Versions, VnodeStamps};
 
 /// A vnode's part of the node's log, as replication wants it.
 #[derive(Clone, Debug)]
@@ -28,6 +29,8 @@ pub struct VnodeMachine {
     /// Held while an image is fetched: two would write the same files.
     fetching: Mutex<()>,
     pacer: Arc<FetchPacer>,
+    /// Its part in snapshots; `None` if it is not of a node.
+    stamps: Option<(Arc<Versions>, Arc<VnodeStamps>)>,
 }
 
 fn other(error: impl Into<tskv::Error>) -> io::Error {
@@ -89,11 +92,30 @@ impl LogStore for VnodeLogStore {
 impl VnodeMachine {
     /// Joins a vnode with its log.
     pub fn new(vnode: Arc<Vnode>, log: VnodeLog, gives_images: bool) -> Self {
-        Self { vnode, log, gives_images, fetching: Mutex::default(), pacer: Arc::default() }
+        let (fetching, pacer, stamps) = Default::default();
+        Self { vnode, log, gives_images, fetching, pacer, stamps }
     }
 
     pub(crate) fn paced_by(self, pacer: Arc<FetchPacer>) -> Self {
         Self { pacer, ..self }
+    }
+
+    pub(crate) fn stamped_by(self, versions: Arc<Versions>, stamps: Arc<VnodeStamps>) -> Self {
+        Self { stamps: Some((versions, stamps)), ..self }
+    }
+
+    /// Waits until snapshots allow a change of the vnode.
+    async fn admit(&self, entry: EntryId, has_commands: bool) -> Option<Turn<'_>> {
+        let (versions, stamps) = self.stamps.as_ref()?;
+        Some(versions.admit((stamps, &self.vnode), entry, has_commands).await)
+    }
+
+    /// Tells snapshots whether a large transaction is in doubt, or will be after some commands.
+    fn note_prepared(&self, coming: &[Bytes]) {
+        if let Some((versions, stamps)) = &self.stamps {
+            let is_coming = coming.iter().any(|command| self.vnode.completes_large(command));
+            versions.note_large_commit(stamps, is_coming || self.vnode.has_large_in_doubt());
+        }
     }
 
     /// Runs what blocks on the disk.
@@ -139,6 +161,14 @@ impl Machine for VnodeMachine {
         raft_state: Bytes,
         commands: Vec<Bytes>,
     ) -> io::Result<Vec<Bytes>> {
+        let entry = EntryId::of_state(&raft_state).map_err(io::Error::other)?;
+        let has_two_phases = commands.iter().any(|command| {
+            matches!(commit_step(command), Some(CommitStep::Prepare | CommitStep::Resolve))
+        });
+        if has_two_phases {
+            self.note_prepared(&commands);
+        }
+        let _turn = self.admit(entry, !commands.is_empty()).await;
         let progress = Progress { applied: index, raft_state };
         let brief = AssertUnwindSafe(|| self.vnode.apply_if_brief(&progress, &commands));
         let outcomes = match catch_unwind(brief).map_err(|_| io::Error::other("apply panicked"))? {
@@ -146,6 +176,9 @@ impl Machine for VnodeMachine {
             None => self.blocking(move |vnode| vnode.apply(progress, &commands)).await,
         };
         self.log.evict(index);
+        if has_two_phases {
+            self.note_prepared(&[]);
+        }
         Ok(outcomes?.into_iter().map(reply).collect())
     }
 
@@ -199,7 +232,11 @@ impl Machine for VnodeMachine {
     async fn install(&self, image: Image) -> io::Result<()> {
         let Image { raft_state, data } = image;
         let raft_state = raft_state.unwrap_or_default();
+        // Whoever has led its last entry, an image has entries of other leaders.
+        let last = EntryId::of_state(&raft_state).unwrap_or_default();
+        let _turn = self.admit(EntryId { term: u64::MAX, leader: u64::MAX, ..last }, true).await;
         self.blocking(move |vnode| vnode.install_image(&data, raft_state)).await?;
+        self.note_prepared(&[]);
         tracing::info!(vnode = %self.vnode.id(), "an image replaced what was here");
         Ok(())
     }

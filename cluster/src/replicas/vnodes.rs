@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use meta::{Bucket, DatabaseOptions, ReplicaSet, VnodeState};
-use model::{NodeId, ReplicaSetId, VnodeId};
+use model::{NodeId, ReplicaSetId, TenantId, VnodeId};
 use parking_lot::Mutex;
 use replication::RaftHost;
-use replication::{Group, GroupConfig, Origin};
+use replication::{EntryId, Group, GroupConfig, LogStore, Origin};
 use tokio::time::Instant;
 use tskv::reopening::Carryover;
 use tskv::wal::VnodeLog;
@@ -26,6 +26,7 @@ use crate::replicas::copies::FetchPacer;
 use crate::replicas::eviction::VnodeBudget;
 use crate::replicas::replica_set::{VnodeLogStore, VnodeMachine};
 use crate::replicas::restored::RestoredVnodes;
+use crate::replicas::versions::{Versions, VnodeStamps};
 use crate::{Cluster, ClusterConfig};
 
 /// How long a node that stood still is asked after others.
@@ -36,6 +37,7 @@ const DOUBT_TIME: Duration = Duration::from_secs(5);
 pub(crate) struct OpenVnode {
     pub(crate) vnode: Arc<Vnode>,
     pub(crate) changes: Arc<ChangeQueue>,
+    pub(crate) stamps: Arc<VnodeStamps>,
     /// What all that was acknowledged had at a moment, of others too.
     pub(crate) fresh: Mutex<Option<(Instant, u64)>>,
     last_use: Mutex<LastUse>,
@@ -247,7 +249,7 @@ impl Cluster {
         bucket: &Bucket,
         replica_set: &ReplicaSet,
     ) -> Result<Arc<HostedVnode>> {
-        self.check_not_dropped(bucket.id)?;
+        self.catalog_with(bucket.id)?;
         let here = replica_set.vnodes.iter().find(|place| place.node == self.config.node);
         let Some(place) = here else {
             let message = format!("replica set {} has no vnode on this node", replica_set.id);
@@ -278,20 +280,23 @@ impl Cluster {
         set: &ReplicaSet,
         vnode: VnodeId,
     ) -> Result<PathBuf> {
-        // A statement may hold an older catalog: what was dropped must not come to life again.
-        let catalog = self.meta.catalog();
-        let database = catalog.bucket(bucket.id).and(catalog.database_by_id(bucket.database));
-        let database = database.ok_or(Error::BucketDropped { bucket: bucket.id })?;
         Ok(folder(
             &self.config,
             [
-                u64::from(database.tenant.0),
-                u64::from(database.id.0),
+                u64::from(self.tenant_of(bucket)?.0),
+                u64::from(bucket.database.0),
                 u64::from(bucket.id.0),
                 u64::from(set.id.0),
                 vnode.0,
             ],
         ))
+    }
+
+    /// A statement may hold an older catalog: what was removed must not come to life again.
+    fn tenant_of(&self, bucket: &Bucket) -> Result<TenantId> {
+        let catalog = self.catalog_with(bucket.id)?;
+        let database = catalog.database_by_id(bucket.database);
+        database.map(|one| one.tenant).ok_or(Error::BucketDropped { bucket: bucket.id })
     }
 
     /// Returns all that the opening of a vnode needs.
@@ -319,6 +324,7 @@ impl Cluster {
             (deferred_sync::log_of(self, bucket.database, id), self.peers.is_some());
         Ok(Opening {
             pacer: Arc::clone(&self.vnodes.pacer),
+            versions: (Arc::clone(&self.versions), self.tenant_of(bucket)?),
             id,
             vnode,
             log,
@@ -340,6 +346,7 @@ impl Cluster {
     /// Returns what storage may ask of the catalog.
     pub(crate) fn schemas(&self, vnode: VnodeId) -> Schemas {
         let (meta, for_windows) = (self.meta.clone(), self.meta.clone());
+        let versions = Arc::clone(&self.versions);
         let schemas = Schemas::new(move |table| {
             let catalog = meta.catalog();
             let is_former = || {
@@ -354,7 +361,9 @@ impl Cluster {
                 None => TableStatus::Unknown,
             }
         });
-        schemas.with_windows(move |table| for_windows.catalog().window_wishes(table))
+        schemas
+            .with_snapshots(move |table| versions.oldest_definition(table))
+            .with_windows(move |table| for_windows.catalog().window_wishes(table))
     }
 }
 
@@ -369,11 +378,14 @@ struct Opening {
     ticket: Arc<()>,
     carryover: Option<Carryover>,
     pacer: Arc<FetchPacer>,
+    versions: (Arc<Versions>, TenantId),
 }
 
 impl Opening {
     async fn open(self, config: GroupConfig) -> replication::Result<HostedVnode> {
-        let Self { id, vnode, log, origin, gives_images, staged, pacer, ticket, carryover } = self;
+        let Self { id, vnode, log, origin, gives_images, staged, pacer, ticket, carryover, .. } =
+            self;
+        let ((versions, tenant), store) = (self.versions, VnodeLogStore(log.clone()));
         let purged = log.purged().map_or(0, |(upto, _)| upto);
         let opened = tokio::task::spawn_blocking(move || {
             staged.take_over(id, &vnode.folder)?;
@@ -389,14 +401,20 @@ impl Opening {
             if damaged { replication::Error::Damaged(error.to_string()) } else { stopped(&error) }
         })?;
         let vnode = Arc::new(vnode);
-        let machine =
-            VnodeMachine::new(Arc::clone(&vnode), log.clone(), gives_images).paced_by(pacer);
-        let store = VnodeLogStore(log);
+        let last = store.last().map_err(|error| stopped(&error))?;
+        let end = last.map(|entry| EntryId::of_entry(&entry)).transpose();
+        let end = end.map_err(|error| stopped(&error))?.unwrap_or_default();
+        let stamps = versions.of_vnode(id, tenant, end);
+        versions.note_large_commit(&stamps, vnode.has_large_in_doubt());
+        let machine = VnodeMachine::new(Arc::clone(&vnode), log, gives_images)
+            .paced_by(pacer)
+            .stamped_by(versions, Arc::clone(&stamps));
         let group = Group::open(&config, (id.0, &origin), store, Arc::new(machine)).await?;
         let last_use = Mutex::new(LastUse { at: Instant::now(), applied: None });
         let replica = OpenVnode {
             vnode,
             changes: Arc::default(),
+            stamps,
             fresh: Mutex::default(),
             last_use,
             _ticket: ticket,

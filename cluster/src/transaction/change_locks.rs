@@ -31,7 +31,7 @@ use crate::rpc::{LockId, Response, done, failed, not_answered};
 use crate::transaction::messages::TransactionRequest;
 use crate::transaction::write_set::{Placed, SetChanges, UncommittedChange, changes_of};
 use crate::write::messages::{ProposeOptions, WriteReply, WriteRequest};
-use crate::write::{applied, fits_an_entry};
+use crate::write::{AppliedEntry, applied, fits_an_entry};
 
 /// A lock whose owner is gone ends after this long.
 const LEASE: Duration = Duration::from_secs(4);
@@ -201,7 +201,7 @@ impl Cluster {
         lock: Option<&ChangeLock>,
         SetChanges { bucket, set, options, .. }: &SetChanges,
         command: Bytes,
-    ) -> Result<u64> {
+    ) -> Result<AppliedEntry> {
         let Some(LockedSet { holder, .. }) = lock.and_then(|lock| lock.sets.get(&set.id)) else {
             // With a newer catalog, the commit places its changes again.
             let (set, recheck) = ((&**bucket, set), || Err(Error::Busy));
@@ -212,7 +212,7 @@ impl Cluster {
         let response: Response<WriteReply> = if holder.is_here() {
             let hosted = self.vnode(bucket, set).await?;
             match self.propose_here(&hosted, bucket.id, &options, command).await {
-                Ok((outcome, index)) => self.proposed(outcome, index),
+                Ok(response) => response,
                 Err(error @ Error::Replication(_)) => failed(&error),
                 Err(error) => return Err(error),
             }
@@ -251,7 +251,7 @@ impl Cluster {
         lock: Option<&ChangeLock>,
         SetChanges { bucket, set, .. }: &SetChanges,
         id: WriteId,
-    ) -> Option<Result<u64>> {
+    ) -> Option<Result<AppliedEntry>> {
         if set.vnodes.len() == 1 {
             return None;
         }

@@ -225,7 +225,7 @@ impl Cluster {
             outcome = Box::pin(self.find_write(lock, changes, id)).await.unwrap_or(outcome);
         }
         match outcome {
-            Ok(index) => Ok(vec![(changes.set.id, index)]),
+            Ok(entry) => Ok(vec![(changes.set.id, entry.index)]),
             Err(Error::Unanswered(first) | Error::Partial { first, .. }) => {
                 Err(Error::CommitUnknown(first))
             }

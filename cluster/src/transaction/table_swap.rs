@@ -97,7 +97,7 @@ impl Cluster {
     /// Returns the answer to a proposal. It tells the writer whether its catalog may be too old.
     pub(crate) fn proposed<T>(&self, outcome: u8, index: u64) -> Response<T> {
         let catalog_version = self.committed_catalog.load(Ordering::Acquire);
-        Response::Proposed { outcome, index, catalog_version }
+        Response::Proposed { outcome, index, catalog_version, stamp: None }
     }
 
     pub(crate) fn note_answer<T>(&self, response: &Response<T>) {

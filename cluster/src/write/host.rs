@@ -69,9 +69,7 @@ impl Handler for WriteRequest {
         let response = match self {
             Self::Propose { vnode, bucket, options } => {
                 let hosted = cluster.vnode_by_id(vnode).await?;
-                let (outcome, index) =
-                    cluster.propose_here(&hosted, bucket, &options, payload).await?;
-                cluster.proposed(outcome, index)
+                cluster.propose_here(&hosted, bucket, &options, payload).await?
             }
             Self::Applied { vnode, index } => {
                 let hosted = cluster.vnode_by_id(vnode).await?;
@@ -89,10 +87,33 @@ impl Handler for WriteRequest {
 }
 
 impl Cluster {
-    /// Proposes a command to a replica set that a vnode here leads. Returns the outcome's code and the index
-    /// of its entry; where it is enough that the command is durable here, before anybody knows what becomes
-    /// of it.
+    /// Proposes a command to a replica set that a vnode here leads, and returns the answer for its writer.
     pub(crate) async fn propose_here(
+        &self,
+        hosted: &Arc<HostedVnode>,
+        bucket: BucketId,
+        options: &ProposeOptions,
+        command: Bytes,
+    ) -> Result<Response<WriteReply>> {
+        // Its vnode may be open only for a snapshot.
+        self.check_not_dropped(bucket)?;
+        if let Some(commit) = &options.commit
+            && let Some(transaction) = tskv::resolved_transaction(&command)
+        {
+            hosted.replica.vnode.note_commit_stamp(transaction, commit.clone());
+        }
+        let is_prepare = commit_step(&command) == Some(CommitStep::Prepare);
+        let (outcome, index) = self.propose_in_order(hosted, bucket, options, command).await?;
+        let mut response = self.proposed(outcome, index);
+        if is_prepare && let Response::Proposed { stamp, .. } = &mut response {
+            *stamp = Some((hosted.replica.stamps.last_stamp(), self.vnodes.session()));
+        }
+        Ok(response)
+    }
+
+    /// Returns the code of a command's outcome and the index of its entry. Where it is enough that the command is
+    /// durable here, it returns before anybody knows what becomes of it.
+    async fn propose_in_order(
         &self,
         hosted: &Arc<HostedVnode>,
         bucket: BucketId,

@@ -38,6 +38,9 @@ pub(crate) struct ProposeOptions {
     /// Whether it is busy instead of waiting for a prepared transaction, or long for a change lock.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_impatient: bool,
+    /// For a `resolve`: the place of its commit among all others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) commit: Option<tskv::CommitStamp>,
 }
 
 /// A request about writes.

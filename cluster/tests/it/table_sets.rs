@@ -147,7 +147,7 @@ async fn the_lock_holds_back_writers_of_rows_but_not_of_control_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_view_is_not_confirmed_if_it_saw_half_of_a_commit_of_series_and_rows() {
+async fn a_view_never_confirms_half_of_a_commit_of_series_and_rows() {
     let (_folder, node) = start().await;
     let (cluster, database) = (node.cluster(), node.database());
     let both = |old, new: u64| Transaction {
@@ -155,11 +155,16 @@ async fn a_view_is_not_confirmed_if_it_saw_half_of_a_commit_of_series_and_rows()
         ..writing(&node, 0..1, new as i64)
     };
     cluster.commit(both(None, 1)).await.unwrap();
-    let view = cluster.read_view();
-    node.scans(cluster::ReadOptions { view: Some(&view), ..Default::default() }).await.unwrap();
+    let (view, pinning) = (cluster.read_view(), cluster.pinning_view());
+    for view in [Some(&view), Some(&pinning)] {
+        node.scans(cluster::ReadOptions { view, ..Default::default() }).await.unwrap();
+    }
     cluster.commit(both(value(1), 2)).await.unwrap();
-    cluster.table_snapshot(database, Some(&view)).await.unwrap();
-    assert!(!view.confirm().await.unwrap());
+    let in_snapshot = cluster.table_snapshot(database, Some(&view)).await.unwrap();
+    assert_eq!(get(&in_snapshot, 1).await, value(1));
+    assert!(view.confirm().await.unwrap());
+    cluster.table_snapshot(database, Some(&pinning)).await.unwrap();
+    assert!(!pinning.confirm().await.unwrap());
     // Two ordinary tables of one attempt share a snapshot, so a commit between them does no harm.
     let view = cluster.read_view();
     cluster.table_snapshot(database, Some(&view)).await.unwrap();

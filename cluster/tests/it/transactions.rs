@@ -121,10 +121,10 @@ async fn a_commit_between_two_scans_is_hidden_by_their_view_and_noticed_by_their
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_view_is_not_confirmed_if_it_saw_a_commit_only_in_a_new_bucket() {
+async fn a_pinning_view_is_not_confirmed_if_it_saw_a_commit_only_in_a_new_bucket() {
     let (_folder, node) = start().await;
     node.write(&[(1, 0, 0)]).await;
-    let view = node.cluster().read_view();
+    let view = node.cluster().pinning_view();
     let options = ReadOptions { view: Some(&view), ..ReadOptions::default() };
     node.scans(options).await.unwrap();
     let mut transaction = writing(&node, 1..2, 1);

@@ -8,6 +8,7 @@ mod cuts;
 mod elections;
 mod lasting;
 mod nodes;
+mod order;
 mod ordinary;
 mod repeats;
 mod resting;

@@ -26,6 +26,8 @@ impl Formats {
     pub const CHANGING_TYPES: u32 = 8;
     /// The first version in which leaders test the keys of new rows.
     pub const TESTED_KEYS: u32 = 8;
+    /// The first version in which nodes keep the versions of their vnodes for snapshots.
+    pub const SNAPSHOTS: u32 = 8;
     /// The version of 0.5.0, the oldest release whose nodes may run beside this one.
     pub(crate) const PREVIOUS_RELEASE: u32 = 7;
 }

@@ -94,6 +94,13 @@ impl Snapshot {
         Self { files: files.into_iter().collect(), runs, cache: None }
     }
 
+    /// Adds writes that are newer than all of its own.
+    #[must_use]
+    pub fn with_writes(mut self, newer: &Memtable) -> Self {
+        self.runs.extend(newer.runs.iter().map(Arc::clone));
+        self
+    }
+
     /// Lets its reads by key, and the first block of each range, use a cache.
     #[must_use]
     pub fn with_cache(self, cache: Arc<dyn BlockCache>) -> Self {

@@ -75,9 +75,19 @@ pub(super) fn take_transaction(reader: &mut Reader<'_>) -> Decoded<Change> {
 }
 
 pub(super) fn take_prepare(reader: &mut Reader<'_>) -> Decoded<Change> {
-    let (changes, transaction) = (take_changes(reader)?, take_id(reader)?);
-    let (is_last, is_exclusive) = (reader.u8()? != 0, reader.u8()? != 0);
-    Ok(Change::Prepare { part: Prepare { transaction, is_last, is_exclusive }, changes })
+    Ok(Change::Prepare { changes: take_changes(reader)?, part: take_part(reader)? })
+}
+
+fn take_part(reader: &mut Reader<'_>) -> Decoded<Prepare> {
+    let (transaction, is_last) = (take_id(reader)?, reader.u8()? != 0);
+    Ok(Prepare { transaction, is_last, is_exclusive: reader.u8()? != 0 })
+}
+
+/// Returns which part a `prepare` is, without decoding its changes.
+pub(crate) fn prepare_of(command: &[u8]) -> Option<Prepare> {
+    let body = command.get(HEAD_BYTES..).filter(|_| command[1] == PREPARE)?;
+    let reader = &mut Reader::new(body);
+    take_commands(reader).and_then(|_| take_part(reader)).ok()
 }
 
 pub(super) fn take_resolve(reader: &mut Reader<'_>) -> Decoded<Change> {

@@ -65,6 +65,19 @@ impl HeldSnapshots {
 }
 
 impl Cluster {
+    /// Keeps pinned tables for another node.
+    pub(crate) fn hold_tables(
+        &self,
+        pinned: RowSnapshot,
+        commits: SeenCommits,
+    ) -> Answered<ReadReply> {
+        let snapshot = self.held.number();
+        self.held.snapshots.hold(snapshot, pinned)?;
+        let (has_segments, has_estimates) = (true, true);
+        let opened = ReadReply::Tables { snapshot, commits, has_segments, has_estimates };
+        Ok((Response::Reply(opened), Bytes::new()))
+    }
+
     pub(crate) async fn answer_tables(
         &self,
         request: TablesRequest,
@@ -76,11 +89,7 @@ impl Cluster {
         let (is_last, list) = match (request, list.as_slice()) {
             (TablesRequest::Open { vnode }, []) => {
                 let (pinned, commits) = pin(&*self.vnode_by_id(vnode).await?).await?;
-                let snapshot = self.held.number();
-                held.hold(snapshot, pinned)?;
-                let (has_segments, has_estimates) = (true, true);
-                let opened = ReadReply::Tables { snapshot, commits, has_segments, has_estimates };
-                return Ok((Response::Reply(opened), Bytes::new()));
+                return self.hold_tables(pinned, commits);
             }
             (TablesRequest::Get { snapshot }, keys) => {
                 let values = get(&held.renew(snapshot)?, keys).await?;

@@ -63,7 +63,7 @@ impl Cluster {
         match self.meta.submit(&Command::Settle(transaction)).await {
             Ok(outcome) => {
                 tracing::info!(?transaction, ?outcome, "recovering an unfinished commit");
-                self.resolve(transaction, outcome, sets).await
+                self.resolve(transaction, (outcome, None), sets).await
             }
             Err(error) => {
                 tracing::warn!(?transaction, %error, "the outcome of a transaction is not known yet");

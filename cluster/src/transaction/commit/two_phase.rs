@@ -12,13 +12,15 @@ use meta::{Command, Commit, Reply};
 use model::{ErrorKind, ReplicaSetId, TransactionId};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tskv::{Prepare, Resolve, encode_prepare, encode_resolve};
+use tskv::{CommitStamp, Prepare, Resolve, encode_prepare, encode_resolve};
 
 use super::{Applied, Decision, PART_BYTES};
 use crate::Cluster;
 use crate::error::{Error, Result};
+use crate::replicas::versions::Stamp;
 use crate::transaction::change_locks::ChangeLock;
 use crate::transaction::write_set::{Encoded, Placed, SetChanges, load};
+use crate::write::messages::ProposeOptions;
 
 /// The most unfinished transactions of one coordinator.
 const UNFINISHED_MAX: usize = 4_096;
@@ -30,6 +32,9 @@ const CATALOG_TRUST: Duration = Duration::from_millis(200);
 const READ_AHEAD_BYTES_MAX: usize = 8 << 20;
 /// How long an abort is tried before it is left to recovery.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The decision of the catalog, and the place of a commit among all others. Recovery does not know that place.
+type Outcome = (Reply, Option<CommitStamp>);
 
 /// The two-phase commits of this node.
 #[derive(Debug, Default)]
@@ -135,11 +140,13 @@ impl Cluster {
         if last_decision.is_none_or(|time| time.elapsed() > CATALOG_TRUST) {
             self.meta.wait_for_majority().await?;
         }
+        // A snapshot that has one part must know the buckets of the others.
+        self.meta.publish().await;
         let sets: Vec<ReplicaSetId> = placed.keys().copied().collect();
         let running = self.coordinator.begin(sets.clone())?;
         let transaction = self.transaction_id(running.number);
         let decided = match self.prepare(transaction, placed, lock).await {
-            Ok(()) => self.decide(transaction, &sets, decision).await,
+            Ok(stamp) => self.decide(transaction, &sets, decision, stamp).await,
             Err(error) => Err(error),
         };
         match decided {
@@ -152,7 +159,7 @@ impl Cluster {
             Err(error @ Error::CommitUnknown(_)) => Err(error),
             Err(error) => {
                 self.coordinator.0.lock().unfinished.remove(&running.number);
-                let aborted = self.resolve(transaction, Reply::Aborted, &sets);
+                let aborted = self.resolve(transaction, (Reply::Aborted, None), &sets);
                 if tokio::time::timeout(ABORT_TIMEOUT, aborted).await.is_err() {
                     tracing::debug!(?transaction, "an abort is left to recovery");
                 }
@@ -161,34 +168,42 @@ impl Cluster {
         }
     }
 
+    /// Returns its place among other commits, unless a node has told no stamp.
     async fn prepare(
         &self,
         transaction: TransactionId,
         placed: &Placed,
         lock: Option<&ChangeLock>,
-    ) -> Result<()> {
+    ) -> Result<Option<CommitStamp>> {
         // Readers wait from the last part on, so no replica set gets it before all have the others.
         let early = placed
             .values()
             .map(|changes| self.prepare_parts(transaction, changes, lock, Parts::Early));
         let early = stream::iter(early.map(Box::pin).collect::<Vec<_>>());
-        early.buffer_unordered(ASKED_AT_ONCE).try_collect::<()>().await?;
+        early.buffer_unordered(ASKED_AT_ONCE).try_collect::<Vec<_>>().await?;
         let last = placed
             .values()
             .map(|changes| self.prepare_parts(transaction, changes, lock, Parts::Last));
         let last = stream::iter(last.map(Box::pin).collect::<Vec<_>>());
         // All are awaited: one that the abort overtakes would make readers wait for recovery.
         let results: Vec<_> = last.buffer_unordered(ASKED_AT_ONCE).collect().await;
-        results.into_iter().collect()
+        let stamps: Option<Vec<Stamp>> =
+            results.into_iter().collect::<Result<Vec<_>>>()?.into_iter().collect();
+        Ok(stamps.map(|stamps| CommitStamp {
+            stamp: stamps.iter().map(|(stamp, _)| *stamp).max().unwrap_or(0),
+            sessions: stamps.iter().map(|(_, session)| *session).collect(),
+            catalog_versions: None,
+        }))
     }
 
+    /// Returns the stamp of the last of them.
     async fn prepare_parts(
         &self,
         transaction: TransactionId,
         changes: &SetChanges,
         lock: Option<&ChangeLock>,
         which: Parts,
-    ) -> Result<()> {
+    ) -> Result<Option<Stamp>> {
         let is_locked = lock.is_some_and(|lock| lock.holds(changes.set.id));
         // Other tables may have prepared transactions beside a lock of some.
         let is_exclusive = lock.is_some_and(|lock| lock.holds_whole(changes.set.id));
@@ -196,6 +211,7 @@ impl Cluster {
         let parts = pack(&changes.commands);
         let (early, last) = parts.split_at(parts.len().saturating_sub(1));
         let (parts, mut read_ahead) = (if part.is_last { last } else { early }, None);
+        let mut stamp = None;
         for (number, commands) in parts.iter().enumerate() {
             let commands = match read_ahead.take() {
                 Some(loaded) => loaded,
@@ -210,14 +226,15 @@ impl Cluster {
             let proposing = self.propose_under(lock, changes, command);
             let (proposed, loaded) = join(proposing, OptionFuture::from(next.map(load))).await;
             read_ahead = loaded;
-            proposed.map_err(|error| match error {
+            let entry = proposed.map_err(|error| match error {
                 // Whether or not it is prepared, it will be aborted and can be tried again.
                 Error::Partial { .. } => Error::Busy,
                 Error::Unanswered(_) if is_locked => Error::LockLost,
                 error => self.ended_if_gone(changes, error),
             })?;
+            stamp = entry.stamp;
         }
-        Ok(())
+        Ok(stamp)
     }
 
     /// Writes the commit record. After any error but `CommitUnknown`, the transaction is aborted.
@@ -226,8 +243,10 @@ impl Cluster {
         transaction: TransactionId,
         sets: &[ReplicaSetId],
         decision: Decision<'_>,
-    ) -> Result<Reply> {
+        stamp: Option<CommitStamp>,
+    ) -> Result<Outcome> {
         let request = self.coordinator.request(transaction, sets, decision);
+        let lacking = self.meta.catalog().version();
         let (outcome, reason) = match self.meta.submit(&request).await {
             // The request may have been sent twice, and the other copy may fare better.
             Err(refusal @ meta::Error::Refused { .. }) => {
@@ -237,17 +256,24 @@ impl Cluster {
         };
         let outcome = outcome.map_err(|error| Error::CommitUnknown(error.to_string()))?;
         self.coordinator.0.lock().last_decision = Some(Instant::now());
-        if commit_of(outcome).is_some() { Ok(outcome) } else { Err(reason) }
+        commit_of(outcome).ok_or(reason)?;
+        let mut catalog_versions = None;
+        if !decision.ddl.is_empty() {
+            catalog_versions = Some((lacking, self.meta.catalog().version()));
+            // A snapshot that has the resolved rows must have that version.
+            self.meta.publish().await;
+        }
+        Ok((outcome, stamp.map(|stamp| CommitStamp { catalog_versions, ..stamp })))
     }
 
     /// Tells replica sets the outcome. Returns those that have applied it or no longer exist.
     pub(super) async fn resolve(
         &self,
         transaction: TransactionId,
-        outcome: Reply,
+        (outcome, stamp): Outcome,
         sets: &[ReplicaSetId],
     ) -> Applied {
-        let catalog = &self.meta.catalog();
+        let (catalog, stamp) = (&self.meta.catalog(), &stamp);
         let (is_committed, commit) = commit_of(outcome).map_or((false, 0), |number| (true, number));
         let resolve =
             Resolve { transaction, is_committed, catalog_version: catalog.version(), commit };
@@ -255,8 +281,10 @@ impl Cluster {
             let Some((bucket, set)) = catalog.replica_set(id) else { return Some((id, 0)) };
             loop {
                 let (write, now) = (self.vnodes.next_write(id), self.clock.now_ns());
-                match self.propose((bucket, set), encode_resolve(write, now, resolve)).await {
-                    Ok(index) => return Some((id, index)),
+                let command = encode_resolve(write, now, resolve);
+                let options = ProposeOptions { commit: stamp.clone(), ..ProposeOptions::default() };
+                match self.propose_with((bucket, set), &command, options, &|| Ok(None)).await {
+                    Ok(entry) => return Some((id, entry.index)),
                     // One step of a large transaction is applied, so this ends.
                     Err(Error::Busy) => {}
                     Err(error) => {

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use cluster::{Cluster, ClusterConfig, ClusterNode};
 use meta::{Command, Formats, LeaderSettings, MetaClient, MetaNode, MetaStore, NewNode, NodeRoles};
-use model::NodeId;
 use model::clock::SetClock;
+use model::{Clock, NodeId};
 use parking_lot::Mutex;
 use replication::transport::{NodeNetwork, Services};
 use tokio::task::JoinSet;
@@ -37,7 +37,20 @@ pub(super) struct Nodes {
     writer: WalWriter,
     pub(super) wires: Arc<Wires>,
     pub(super) clock: Arc<SetClock>,
+    skews: Skews,
     running: Mutex<BTreeMap<NodeId, Running>>,
+}
+
+/// How far the clock of each node is ahead of the common one, in nanoseconds.
+type Skews = Arc<Mutex<BTreeMap<NodeId, i64>>>;
+
+#[derive(Debug)]
+struct NodeClock(NodeId, Arc<SetClock>, Skews);
+
+impl Clock for NodeClock {
+    fn now_ns(&self) -> i64 {
+        self.1.now_ns().saturating_add(self.2.lock().get(&self.0).copied().unwrap_or(0))
+    }
 }
 
 struct Running {
@@ -70,6 +83,7 @@ impl Nodes {
             writer,
             wires: Arc::new(Wires::new(seed, trace)),
             clock: Arc::new(SetClock::new(0)),
+            skews: Skews::default(),
             running: Mutex::default(),
         };
         let founding =
@@ -105,6 +119,10 @@ impl Nodes {
 
     pub(super) fn get(&self, id: NodeId) -> Option<(Arc<Cluster>, Power)> {
         self.running.lock().get(&id).map(|one| (one.node.cluster(), one.power.clone()))
+    }
+
+    pub(super) fn skew_clock(&self, id: NodeId, ahead_ns: i64) {
+        self.skews.lock().insert(id, ahead_ns);
     }
 
     pub(super) fn fill_disk(&self, id: NodeId, is_full: bool) {
@@ -174,7 +192,7 @@ impl Nodes {
             open: cluster::OpenLimits::default(),
             idle_after: Duration::from_secs(2),
         };
-        let clock = Arc::<SetClock>::clone(&self.clock);
+        let clock = Arc::new(NodeClock(id, Arc::clone(&self.clock), Arc::clone(&self.skews)));
         let node = ClusterNode::open(
             config,
             meta.client(),

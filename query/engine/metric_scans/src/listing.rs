@@ -113,7 +113,8 @@ impl Scope {
         let mut tables = tables.into_iter().peekable();
         while tables.peek().is_some() && found.items.len() <= found.limit {
             // The view is never confirmed: a list need not see each transaction as a whole.
-            let context = self.scan_context();
+            let view = self.instance.cluster().pinning_view().into();
+            let context = execution::table::context::ScanContext { view, ..self.scan_context() };
             let mut opening = Vec::new();
             for table in tables.by_ref().take(OPENED_AT_ONCE) {
                 opening.push(self.open((Arc::new(table), false), &listed.times_ms, &context));

@@ -65,6 +65,9 @@ impl Scope {
     pub fn evaluate(&self, query: Arc<Query>) -> BoxFuture<'_, Result<Evaluated>> {
         Box::pin(async move {
             let (selected, context) = (self.select_all(&query)?, self.scan_context());
+            if selected.iter().map(Vec::len).sum::<usize>() > 1 {
+                context.view.expect_several_sets();
+            }
             // The view limits the attempts.
             loop {
                 let opened = self.open_all(&query, &selected, &context).await?;

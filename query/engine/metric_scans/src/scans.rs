@@ -39,7 +39,7 @@ impl Scope {
     pub(super) fn scan_context(&self) -> ScanContext {
         ScanContext {
             notices: ScanNotices::default(),
-            view: self.instance.cluster().read_view().into(),
+            view: self.instance.cluster().read_view_from(self.from).into(),
             transaction: None,
             stored_rows: StoredRows::Visible,
             has_pinned_states: false.into(),

@@ -41,15 +41,20 @@ pub mod views;
 mod wire_types;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ::stored_views::ViewRows;
 use analyzer::{Analyzed, Parameters};
+use cluster::ReadView;
 use datafusion::arrow::array::ArrayRef;
 use datafusion::arrow::datatypes::{FieldRef, Schema, SchemaRef};
 use datafusion::arrow::record_batch::{RecordBatch, RecordBatchOptions};
 use datafusion::common::ScalarValue;
+use datafusion::common::tree_node::TreeNodeRecursion;
+use datafusion::datasource::source_as_provider;
 use datafusion::error::DataFusionError;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
+use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::stream::{
     RecordBatchReceiverStreamBuilder, RecordBatchStreamAdapter,
 };
@@ -63,14 +68,15 @@ use execution::rules::sequence_order::all_row_by_row;
 use execution::scan::turns::with_shared_reading;
 use execution::stages;
 use execution::storage_error::storage_error;
-use execution::table::BoundValues;
 use execution::table::context::{ScanContext, ScanNotices, TransactionScans};
 use execution::table::early_reads::EarlyReads;
+use execution::table::{BoundValues, TskvTable};
 use expressions::functions::characters::without_blanks;
+use expressions::walk::WalkPlan;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use model::{Reason, sqlstate};
-use ordinary_tables::read::with_build_keys;
+use ordinary_tables::read::{RowScans, with_build_keys};
 use sql::statement::Statement;
 use tokio::runtime::Handle;
 use values::error::{Error, Result};
@@ -362,7 +368,7 @@ pub(crate) fn generic_plan<'a>(
 ) -> BoxFuture<'a, Option<Arc<dyn ExecutionPlan>>> {
     Box::pin(async move {
         let Statement::Query(query) = query else { return None };
-        let scans = session.scan_context(session.transaction_scans());
+        let scans = session.pinning_scan_context(session.transaction_scans());
         Some(PlanLookup::new(session, query, params)?.open(session, &scans).await?.1)
     })
 }
@@ -471,8 +477,25 @@ impl Session {
     }
 
     pub(crate) fn scan_context(&self, transaction: Option<TransactionScans>) -> Arc<ScanContext> {
+        let from = self.settings.lock().read_from();
+        self.scan_context_with(transaction, || self.database().cluster().read_view_from(from))
+    }
+
+    /// Returns a context for work that takes locks between its scans, or keeps the position of each replica set.
+    pub(crate) fn pinning_scan_context(
+        &self,
+        transaction: Option<TransactionScans>,
+    ) -> Arc<ScanContext> {
+        self.scan_context_with(transaction, || self.database().cluster().pinning_view())
+    }
+
+    fn scan_context_with(
+        &self,
+        transaction: Option<TransactionScans>,
+        new_view: impl FnOnce() -> ReadView,
+    ) -> Arc<ScanContext> {
         Arc::new(ScanContext {
-            view: self.fixed_view().unwrap_or_else(|| self.database().cluster().read_view().into()),
+            view: self.fixed_view().unwrap_or_else(|| new_view().into()),
             transaction,
             notices: ScanNotices::default(),
             stored_rows: self.settings.lock().stored_rows,
@@ -480,7 +503,7 @@ impl Session {
         })
     }
 
-    /// Plans a query so that its scans see each transaction of others whole or not at all.
+    /// Plans a query so that its scans see the same commits.
     async fn consistent_plan(
         &self,
         state: &mut SessionState,
@@ -575,10 +598,19 @@ impl Session {
         let Analyzed { plan, columns, .. } = analyzed;
         let columns = origins::noted(self, &plan, &columns);
         self.database().plans().count(Phase::Optimize);
+        let scans = state.config().get_extension::<ScanContext>();
+        if let Some(scans) = &scans
+            && may_read_several_sets(&plan)?
+        {
+            scans.view.expect_several_sets();
+        }
         let physical = ordinary_tables::read::join_keys::physical_plan(state, &plan).await?.plan;
-        if execution::apply::has_inner_queries(&physical) {
-            ViewRows::pin_sealed(&plan, state).await?;
-            ordinary_tables::read::anticipate_scans(&plan, state.config())?;
+        if let Some(scans) = scans.filter(|_| execution::apply::has_inner_queries(&physical)) {
+            let has_snapshot = scans.view.expect_late_scans(self.identity().tenant);
+            // Scans that share earlier ordinary tables read the states anew.
+            let rows = state.config().get_extension::<RowScans>();
+            let are_own = rows.is_some_and(|rows| rows.are_of_one_query());
+            scans.has_pinned_states.store(has_snapshot && are_own, Ordering::Release);
         }
         Ok((physical, columns))
     }
@@ -630,6 +662,26 @@ impl Session {
         }
         Ok((analyzed, relations.has_policies.into_inner()))
     }
+}
+
+/// Returns whether a plan is likely to need a snapshot. Ordinary tables share a replica set, but late scans need one.
+fn may_read_several_sets(plan: &LogicalPlan) -> Result<bool> {
+    let (mut count, mut has_series, mut has_view, mut is_correlated) = (0, false, false, false);
+    plan.inspect_with_subqueries(&mut |node| {
+        match node {
+            LogicalPlan::TableScan(scan) => {
+                count += 1;
+                if let Ok(table) = source_as_provider(&scan.source) {
+                    has_series |= table.downcast_ref::<TskvTable>().is_some();
+                    has_view |= table.downcast_ref::<ViewRows>().is_some();
+                }
+            }
+            LogicalPlan::Subquery(inner) => is_correlated |= !inner.outer_ref_columns.is_empty(),
+            _ => {}
+        }
+        Ok(TreeNodeRecursion::Continue)
+    })?;
+    Ok(has_view || is_correlated || (count > 1 && has_series))
 }
 
 /// Makes the changes to a plan without stages that hold for one run.

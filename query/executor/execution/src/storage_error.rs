@@ -15,6 +15,7 @@ pub fn storage_error(error: impl Into<cluster::Error>) -> Error {
         cluster::Error::Altered { .. }
         | cluster::Error::ChunksDropped { .. }
         | cluster::Error::SnapshotOutdated { .. }
+        | cluster::Error::SnapshotLost
         | cluster::Error::SnapshotEvicted
         | cluster::Error::Replaced { .. } => "40001",
         cluster::Error::ReaderLost(_) => "55000",

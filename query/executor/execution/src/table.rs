@@ -24,13 +24,12 @@ use std::sync::{Arc, OnceLock};
 
 use cluster::state_rows::{SourcePlace, StateSource};
 use cluster::{
-    Cluster, ExpectedScan, ReadFrom, ReadMark, ScanColumn, ScanPart, ScanRequest, Scans,
-    SeriesFilter,
+    Cluster, ReadFrom, ReadMark, ScanColumn, ScanPart, ScanRequest, Scans, SeriesFilter,
 };
 use datafusion::arrow::datatypes::SchemaRef;
 use datafusion::catalog::{Session, TableProvider};
 use datafusion::common::tree_node::{Transformed, TransformedResult, TreeNodeRecursion};
-use datafusion::common::{Column, Result, ScalarValue, project_schema};
+use datafusion::common::{Result, ScalarValue, project_schema};
 use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::simplify::SimplifyContext;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
@@ -125,6 +124,12 @@ impl ReadOptions {
     /// those which are opened before their view is confirmed.
     fn scans_agree(&self) -> bool {
         self.context.as_ref().is_some_and(|context| !context.view.is_confirmed())
+    }
+
+    /// Returns the catalog that tells which buckets its scans find, and which of them are downsampled.
+    fn catalog(&self, cluster: &Cluster) -> Arc<meta::Catalog> {
+        let late = self.context.as_ref().and_then(|context| context.view.catalog_of_late_scans());
+        late.unwrap_or_else(|| cluster.catalog())
     }
 
     fn for_cluster(&self) -> cluster::ReadOptions<'_> {
@@ -279,26 +284,6 @@ impl TskvTable {
         Self { table, cluster, bound: BoundValues::default(), outer: Some(outer) }
     }
 
-    /// Tells the statement's view that an inner query will read the table with these filters.
-    pub fn expect_scan(&self, filters: &[Expr], session: &SessionConfig) {
-        let ReadOptions { context: Some(context), from, .. } = ReadOptions::of(session) else {
-            return;
-        };
-        let is_time = |column: &&Column| self.kind_of(column.name()) == Some(ColumnKind::Time);
-        let times_of = |filter: &Expr| match reads_parameters(filter) {
-            // Which buckets it needs is known only when it runs; the others may be asleep, or lost.
-            true => filter.column_refs().iter().any(is_time).then_some(TimeRange::EMPTY),
-            false => self.table.push(filter)?.times,
-        };
-        let ranges = filters.iter().filter_map(times_of);
-        let times = ranges.fold(TimeRange::ALL, |times, range| times.intersect(&range));
-        let (database, table) = (self.table.database.id, self.table.table.id);
-        context.view.expect(ExpectedScan { database, table, times, from });
-        if times.is_empty() {
-            context.view.anticipate(&self.table.table, from);
-        }
-    }
-
     /// Returns the table as an aggregation by windows of time reads it.
     pub(crate) fn with_history(&self) -> Self {
         Self { table: ReadTable { reads_history: true, ..self.table.clone() }, ..self.clone() }
@@ -431,7 +416,21 @@ impl TableRead {
         bound_values: &[ScalarValue],
     ) -> Result<Option<TskvScanExec>> {
         let Some(request) = self.request(bound_values)? else { return Ok(None) };
-        self.open_request(request, cluster, options, bound_values).await.map(Some)
+        let read = self.before_later_drops(cluster, options);
+        read.open_request(request, cluster, options, bound_values).await.map(Some)
+    }
+
+    /// Lets a scan that was planned after its snapshot see the rows that a drop or a shorter TTL has hidden in between.
+    fn before_later_drops(&self, cluster: &Cluster, options: &ReadOptions) -> Cow<'_, Self> {
+        let (planned, mut read) = (&self.table.database, Cow::Borrowed(self));
+        if let Some(then) = options.context.as_ref().and_then(|it| it.view.catalog_of_late_scans())
+            && let Some(earlier) = then.database_by_id(planned.id).filter(|it| *it != planned)
+            // The drops of its own transaction are not in the shared catalog.
+            && cluster.catalog().database_by_id(planned.id) == Some(planned)
+        {
+            read.to_mut().table.database = Arc::clone(earlier);
+        }
+        read
     }
 
     async fn open_request(
@@ -506,7 +505,7 @@ impl TableRead {
         let ReadTable { database, table, .. } = &self.table;
         let reads_expired = self.table.reads_expired(options);
         let first_row = if reads_expired { i64::MIN } else { database.visible_from(table.id, now) };
-        let catalog = cluster.catalog();
+        let catalog = options.catalog(cluster);
         let is_thin = |part: &mut ScanPart| history::kept_in(&catalog, table, part).is_some();
         let thin: Vec<ScanPart> = scans.parts.extract_if(.., is_thin).collect();
         let expired = TimeRange { max: asked.max.min(first_row.saturating_sub(1)), ..asked };

@@ -25,7 +25,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
-use cluster::{Cluster, KeyRange, ReadFrom, ReadView, TableSnapshot};
+use cluster::{Cluster, KeyRange, ReadView, TableSnapshot};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray};
 use datafusion::arrow::compute::cast;
 use datafusion::arrow::datatypes::{DataType, Field, Schema, SchemaRef};
@@ -192,13 +192,23 @@ impl RowScans {
             let access = Access::temporary(rows, self.changes());
             return Ok((access.clone(), access));
         }
+        // A scan that locks must see what the last holders of its rows have committed.
         let view = context.map(|context| context.view.as_ref());
+        let view = view.filter(|it| self.locker.is_none() || it.has_database(table.table.database));
         let checked = self.access(&table.cluster, table.table.database, view).await?;
         let read = match self.protects {
             Protects::Ranges => checked.clone().noting_in(self.read_set.clone()),
             Protects::Nothing | Protects::Rows => checked.unchecked(),
         };
-        if self.protects == Protects::Rows { &checked } else { &read }.enter(&table.table).await?;
+        let entering = if self.protects == Protects::Rows { &checked } else { &read };
+        if let Err(error) = entering.enter(&table.table).await {
+            let then = view.and_then(ReadView::catalog_of_late_scans);
+            let earlier = then.as_ref().and_then(|catalog| catalog.table_by_id(table.table.id));
+            let is_readable = |earlier: &&Arc<TableSchema>| {
+                self.protects != Protects::Rows && stores_alike(earlier, &table.table)
+            };
+            entering.enter(earlier.filter(is_readable).ok_or(error)?).await?;
+        }
         Ok((read, checked))
     }
 
@@ -570,24 +580,13 @@ impl TableProvider for OrdinaryRows {
     scan_by!(plan_scan);
 }
 
-/// Makes the ordinary tables of a plan part of its view, because inner queries open their scans late.
-pub fn anticipate_scans(plan: &LogicalPlan, config: &SessionConfig) -> Result<()> {
-    // A scan that locks must see what the last holders of its rows have committed.
-    let locks = RowScans::of(config)?.locker.is_some();
-    let Some(context) = config.get_extension::<ScanContext>().filter(|_| !locks) else {
-        return Ok(());
-    };
-    plan.inspect_with_subqueries(&mut |node| {
-        if let LogicalPlan::TableScan(scan) = node
-            && let Ok(provider) = source_as_provider(&scan.source)
-            && let Some(rows) = provider.downcast_ref::<OrdinaryRows>()
-            && rows.temporary.is_none()
-        {
-            context.view.anticipate(&rows.table, ReadFrom::Leader);
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })?;
-    Ok(())
+/// Returns whether the rows and index entries of an earlier definition can be read by a later one, as after ADD COLUMN.
+fn stores_alike(earlier: &TableSchema, later: &TableSchema) -> bool {
+    earlier.ordinary().zip(later.ordinary()).is_some_and(|(earlier, later)| {
+        (earlier.rows, &earlier.partitioning) == (later.rows, &later.partitioning)
+            && later.columns.starts_with(&earlier.columns)
+            && later.indexes.iter().all(|index| earlier.indexes.contains(index))
+    })
 }
 
 /// Returns decoded columns as rows whose times are in the zone of a schema.

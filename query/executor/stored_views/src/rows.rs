@@ -1,7 +1,6 @@
 //! The table that takes the place of a view's aggregation in a plan.
 
 use std::any::Any;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
@@ -98,43 +97,6 @@ impl ViewRows {
         let named =
             columns.map(|(at, own)| column_at(&scan, at).alias_qualified(own.relation, own.name));
         Ok(LogicalPlan::Projection(Projection::try_new(named.collect(), Arc::new(scan))?))
-    }
-
-    /// Pins the sealed states and the rows of the views in a plan together. A subquery would otherwise read
-    /// them at two moments, between which a commit may have moved rows from one to the other.
-    ///
-    /// # Errors
-    /// What the cluster says.
-    pub fn pin_sealed<'a>(
-        plan: &'a LogicalPlan,
-        state: &'a SessionState,
-    ) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let (config, mut open) =
-                (state.config(), Vec::from_iter(scans(plan)?.iter().filter_map(Self::of_scan)));
-            while let Some(view) = open.pop() {
-                if let Some((sealed, table)) = view.sealed.as_ref().zip(view.series_table()) {
-                    sealed
-                        .version(
-                            extension::<RowScans>(config)?.as_ref(),
-                            config.get_extension().as_deref(),
-                        )
-                        .await?;
-                    table.expect_scan(&[], config);
-                    if let Some(history) = &view.aggregation.history {
-                        history.table.expect_scan(&[], config);
-                    }
-                }
-                open.extend(view.lower.clone());
-            }
-            // A function's query comes too late to pin, and shared scans read the states anew.
-            if let Some(context) = config.get_extension::<ScanContext>() {
-                let is_pinned = !context.view.is_confirmed()
-                    && extension::<RowScans>(config)?.are_of_one_query();
-                context.has_pinned_states.store(is_pinned, Ordering::Release);
-            }
-            Ok(())
-        })
     }
 
     pub(crate) fn storable(&self) -> Result<(&Definition, &Window)> {

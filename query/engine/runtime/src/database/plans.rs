@@ -241,6 +241,8 @@ pub struct CachedPlan {
     pub subqueries: Vec<CachedPlan>,
     layouts: Vec<ScanLayout>,
     sizes: Vec<usize>,
+    scans_count: usize,
+    has_views: bool,
     /// Whether it read few rows when it was made.
     pub is_small: bool,
 }
@@ -286,8 +288,17 @@ impl CachedPlan {
             subqueries: Vec::new(),
             layouts,
             sizes: scans.sizes(),
+            scans_count: scans.count(),
+            has_views: !scans.views.is_empty(),
             is_small,
         })
+    }
+
+    /// Returns whether it reads a view, or a series table and anything else. Ordinary tables share a replica set.
+    pub fn reads_several_sets(&self) -> bool {
+        let reads_series = |plan: &Self| !plan.layouts.is_empty();
+        let has_series = reads_series(self) || self.subqueries.iter().any(reads_series);
+        self.has_views || (has_series && self.scans_count + self.subqueries.len() > 1)
     }
 
     /// Returns whether it was made for scans like these.

@@ -75,7 +75,7 @@ impl PivotQueries {
 
 async fn read_values(session: &Session, query: &LogicalPlan) -> Result<PivotValues> {
     let mut state = session.state()?;
-    state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
+    state.config_mut().set_extension(session.pinning_scan_context(session.transaction_scans()));
     let plan = super::for_local_run(physical_plan(&state, query).await?.plan)?;
     let mut rows = PivotValues::new();
     for batch in collect(plan, state.task_ctx()).await? {

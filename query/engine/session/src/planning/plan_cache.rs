@@ -266,6 +266,11 @@ impl PlanLookup {
         };
         let Some(direct) = &plan.direct else { return Ok(None) };
         let Some(values) = self.slot_values(session, &plan.inputs) else { return Ok(None) };
+        if session.calls_stable_readers(&self.query) {
+            let view = &session.scan_context(None).view;
+            session.share_view(&self.query, view);
+            while !view.confirm().await.map_err(storage_error)? {}
+        }
         let config = self.context.config_with_calls(session);
         let rows = Box::pin(direct.run_with_calls(&values, config.options())).await?;
         session.database().plans().hits.fetch_add(1, Ordering::Relaxed);

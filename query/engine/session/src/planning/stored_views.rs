@@ -205,7 +205,7 @@ impl Session {
         Box::pin(async move {
             // So what is stored does not depend on the clock.
             let _expired = ReadingExpired::begin(self);
-            let (scans, cluster) = (self.scan_context(None), self.database().cluster());
+            let (scans, cluster) = (self.pinning_scan_context(None), self.database().cluster());
             // The read view limits the attempts.
             loop {
                 let mut state = self.state()?;

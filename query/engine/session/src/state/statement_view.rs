@@ -1,7 +1,7 @@
-//! Lets the STABLE functions of a query read the moment that the query reads.
+//! Lets the STABLE functions of a query read the snapshot that the query reads.
 //!
-//! Their statements are planned only when they run, so their tables are not known before. The query
-//! anticipates each table whose name is a word of a body. Any other is pinned when it is first read.
+//! Their statements are planned only when they run, so the query must make its snapshot last before it knows of them.
+//! It does so if its text leads to a STABLE function that may read a table.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use std::sync::Arc;
 use cluster::ReadView;
 use datafusion::sql::parser::Statement;
 use meta::Catalog;
+use model::TenantId;
 use model::routine::Volatility;
-use model::{TableSchema, TenantId};
 use parking_lot::Mutex;
 use sql::tree::Tree;
 
@@ -32,9 +32,9 @@ struct Views {
     own: Option<Arc<ReadView>>,
 }
 
-/// The tables that the functions of a query may read; `None` if it calls no STABLE one.
+/// Whether a query may call a STABLE function that reads a table.
 #[derive(Default)]
-struct FunctionTables(ContextCell<Option<Arc<[Arc<TableSchema>]>>>);
+struct CallsStableReaders(ContextCell<bool>);
 
 impl StatementViews {
     /// Begins a statement.
@@ -66,53 +66,50 @@ impl Drop for ViewGuard<'_> {
 impl Session {
     /// Shares the view of a query, which has opened no scan yet, with its functions.
     pub(crate) fn share_view(&self, query: &Tree<Statement>, view: &Arc<ReadView>) {
-        let (catalog, tenant) = (self.catalog(), self.identity.tenant);
-        let mut routines = catalog.schemas(tenant).flat_map(|schema| &schema.routines);
-        let mut tables = None;
-        if !view.is_confirmed() && routines.any(|routine| routine.volatility == Volatility::Stable)
-        {
-            let (cache, context) =
-                (query.derived(|_| FunctionTables::default()), self.statement_context());
-            tables = cache
-                .0
-                .get(&context)
-                .unwrap_or_else(|| function_tables(&catalog, tenant, &query.as_ref().to_string()));
-            cache.0.set(&context, tables.clone());
+        let is_shared = !view.is_confirmed() && self.calls_stable_readers(query);
+        if is_shared {
+            view.expect_late_scans(self.identity.tenant);
         }
-        let from = self.settings.lock().read_from();
-        tables
-            .iter()
-            .flat_map(|tables| tables.iter())
-            .for_each(|table| view.anticipate(table, from));
         if let Some(views) = &mut *self.routines.views.0.lock() {
-            views.own = tables.map(|_| Arc::clone(view));
+            views.own = is_shared.then(|| Arc::clone(view));
         }
+    }
+
+    /// Returns whether a query may call a STABLE function that reads a table.
+    pub(crate) fn calls_stable_readers(&self, query: &Tree<Statement>) -> bool {
+        let (catalog, tenant) = (self.catalog(), self.identity.tenant);
+        if stable_routines(&catalog, tenant).next().is_none() {
+            return false;
+        }
+        let (cache, context) =
+            (query.derived(|_| CallsStableReaders::default()), self.statement_context());
+        cache.0.get(&context).unwrap_or_else(|| {
+            let found = leads_to_stable_reader(&catalog, tenant, &query.as_ref().to_string());
+            cache.0.set(&context, found);
+            found
+        })
     }
 }
 
-fn function_tables(
+fn stable_routines(
     catalog: &Catalog,
     tenant: TenantId,
-    query: &str,
-) -> Option<Arc<[Arc<TableSchema>]>> {
-    let schemas = || catalog.schemas(tenant);
-    let views = schemas().flat_map(|schema| catalog.views(schema.id));
-    let mut texts: Vec<_> = views.map(|view| (&view.name, &view.definition)).collect();
-    let called = reachable_words(words(query).collect(), texts.clone());
-    let stable = || {
-        let routines = schemas().flat_map(|schema| &schema.routines);
-        routines.filter(|routine| routine.volatility == Volatility::Stable)
-    };
-    let bodies = stable().filter(|routine| is_among(&routine.name, &called));
-    let first: HashSet<_> = bodies.flat_map(|routine| words(&routine.body)).collect();
-    if first.is_empty() {
-        return None;
-    }
-    texts.extend(stable().map(|routine| (&routine.name, &routine.body)));
-    let named = reachable_words(first, texts);
-    let tables = schemas().flat_map(|schema| catalog.relations(schema.id));
-    let tables = tables.filter(|table| !table.id.is_temporary() && is_among(&table.name, &named));
-    Some(tables.map(|table| Arc::clone(catalog.parent_of(table).unwrap_or(table))).collect())
+) -> impl Iterator<Item = (&String, &String)> {
+    let routines = catalog.schemas(tenant).flat_map(|schema| &schema.routines);
+    let stable = routines.filter(|routine| routine.volatility == Volatility::Stable);
+    stable.map(|routine| (&routine.name, &routine.body))
+}
+
+fn leads_to_stable_reader(catalog: &Catalog, tenant: TenantId, query: &str) -> bool {
+    let views = catalog.schemas(tenant).flat_map(|schema| catalog.views(schema.id));
+    let views = views.map(|view| (&view.name, &view.definition)).collect();
+    let called = reachable_words(words(query).collect(), views);
+    let first = stable_routines(catalog, tenant).filter(|(name, _)| is_among(name, &called));
+    let first = first.flat_map(|(_, body)| words(body)).collect();
+    let routines = catalog.schemas(tenant).flat_map(|schema| &schema.routines);
+    let sharing = routines.filter(|routine| routine.volatility != Volatility::Volatile);
+    let reached = reachable_words(first, sharing.map(|one| (&one.name, &one.body)).collect());
+    ["from", "table", "execute"].into_iter().any(|word| reached.contains(word))
 }
 
 /// Adds the words of each text whose name is among the words.

@@ -157,7 +157,9 @@ impl Aggregate {
             let (edits_count, _zone) =
                 (session.catalog().sealed_edits_count(view), in_zone_of(session, view));
             let mut state = session.state()?;
-            state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
+            state
+                .config_mut()
+                .set_extension(session.pinning_scan_context(session.transaction_scans()));
             let Some(rows) = session.view_rows(view, &state).await? else { return Ok(None) };
             let (view, sealed) = (Arc::clone(&rows.view), Sealed::open(rows, &state).await?);
             Ok(Some(Self { view, sealed, edits_count }))
@@ -245,7 +247,7 @@ impl Aggregate {
             return Err(Error::internal("a query was expected"));
         };
         let mut state = session.state()?;
-        state.config_mut().set_extension(session.scan_context(session.transaction_scans()));
+        state.config_mut().set_extension(session.pinning_scan_context(session.transaction_scans()));
         let analyzed = session.analyze(&state, query, Parameters::Values(params));
         let plan = Box::pin(analyzed).await?.plan;
         Box::pin(self.sealed.delete_groups(&plan, &state)).await

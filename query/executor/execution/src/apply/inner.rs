@@ -84,7 +84,6 @@ impl InnerQuery {
             read_by(node, (&values, takes.as_deref()), &mut cluster)
         });
         let plan = state.optimizer().optimize(plan.data()?, &state, |_, _| {})?;
-        expect_scans(&plan, state.config())?;
         let seeks = SeekQuery::of(node, &plan, &state);
         let sets = SetQuery::of(node, &plan, &state);
         // Storage is asked with the values themselves.
@@ -220,20 +219,6 @@ fn can_run_again(plan: &Arc<dyn ExecutionPlan>) -> bool {
     !plan.is::<RecursiveQueryExec>()
         && !plan.downcast_ref::<TskvScanExec>().is_some_and(is_fixed)
         && plan.children().into_iter().all(can_run_again)
-}
-
-/// Makes the scans of an inner query part of the statement's view.
-fn expect_scans(plan: &LogicalPlan, config: &SessionConfig) -> Result<()> {
-    plan.inspect_with_subqueries(&mut |node| {
-        if let LogicalPlan::TableScan(scan) = node
-            && let Ok(provider) = source_as_provider(&scan.source)
-            && let Some(table) = provider.downcast_ref::<TskvTable>()
-        {
-            table.expect_scan(&scan.filters, config);
-        }
-        Ok(TreeNodeRecursion::Continue)
-    })
-    .map(drop)
 }
 
 /// Makes a scan one that may be asked with parameters.

@@ -1,6 +1,6 @@
 //! What a table tells those who keep results of its rows: which times have changed, and which are hidden.
 
-use cluster::{ExpectedScan, Positions, TableChanges};
+use cluster::{Positions, TableChanges};
 use datafusion::common::Result;
 use model::TimeRange;
 
@@ -28,9 +28,9 @@ impl TskvTable {
 
     /// Keeps the snapshots of other nodes for scans that the statement opens later.
     pub fn keep_snapshots(&self, options: &ReadOptions) {
-        let (database, table) = (self.table.database.id, self.table.table.id);
-        let scan = ExpectedScan { database, table, times: TimeRange::EMPTY, from: options.from };
-        options.context.iter().for_each(|context| context.view.expect(scan));
+        if let Some(context) = &options.context {
+            context.view.expect_late_scans(self.table.database.tenant);
+        }
     }
 
     /// Returns the table with the expired rows that are still stored, and without downsampled states.

@@ -14,7 +14,7 @@ use crate::window_states::history::ScanNotice;
 /// An extension of the session's configuration, made for each query.
 #[derive(Debug)]
 pub struct ScanContext {
-    /// Keeps the scans from seeing a part of another transaction.
+    /// Has the scans see the same commits.
     pub view: Arc<ReadView>,
     /// `None` outside of a transaction.
     pub transaction: Option<TransactionScans>,
@@ -22,7 +22,7 @@ pub struct ScanContext {
     pub notices: ScanNotices,
     /// Which rows they yield.
     pub stored_rows: StoredRows,
-    /// Whether the query's subqueries read the sealed states of its views as they were at the moments of `view`.
+    /// Whether the query's subqueries read the sealed states of its views in the snapshot of `view`.
     pub has_pinned_states: AtomicBool,
 }
 

@@ -40,7 +40,7 @@ impl TableRead {
             return Ok(scans);
         }
         let mut more = self.scans(cluster, options, &sieve.request(request, hidden)).await?;
-        let catalog = cluster.catalog();
+        let catalog = options.catalog(cluster);
         more.parts.retain(|part| kept_in(&catalog, table, part).is_none());
         let sifted = |part: ScanPart| ScanPart { scan: sieve.apply(part.scan), ..part };
         scans.parts = more.parts.into_iter().map(sifted).chain(scans.parts).collect();

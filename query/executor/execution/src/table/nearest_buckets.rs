@@ -76,14 +76,14 @@ impl TableRead {
         request: &ScanRequest,
         ends: Ends,
     ) -> Result<Option<Scans>> {
-        let (catalog, mut bucket_count) = (cluster.catalog(), 1);
+        let (catalog, mut bucket_count) = (options.catalog(cluster), 1);
         while let Some(times) =
             nearest_times(&catalog, self.table.database.id, request.times, ends, bucket_count)
         {
             let scans =
                 self.scans(cluster, options, &ScanRequest { times, ..request.clone() }).await?;
             // Downsampled buckets yield no rows, and counting cold ones would call the store.
-            let now = cluster.catalog();
+            let now = options.catalog(cluster);
             if scans.is_cold
                 || scans.parts.iter().any(|part| kept_in(&now, &self.table.table, part).is_some())
             {

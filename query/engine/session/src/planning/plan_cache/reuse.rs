@@ -63,6 +63,9 @@ impl<'a> Reuse<'a> {
         if !any.is_small {
             leave_connection_thread().await;
         }
+        if any.reads_several_sets() {
+            self.context.view.expect_several_sets();
+        }
         if !any.subqueries.is_empty() {
             return Box::pin(self.fill_after_subqueries(kept, &any)).await;
         }
