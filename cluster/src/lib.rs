@@ -288,16 +288,12 @@ impl ClusterNode {
                 return Err(Error::internal("a session was asked for"));
             };
             let lost_entries = lost_entries::at_start(&disk, &config, &meta).await?;
-            let gauge = Arc::new(MemcacheGauge::default());
             let way = network
                 .as_ref()
                 .map(|network| Network::new(Arc::clone(&network.transport), VNODES, config.node));
             let groups = group_config(way.clone(), network.as_ref());
-            let space = DiskSpace::new(
-                config.data_dir.clone(),
-                Arc::clone(&disk),
-                config.reserve_bytes_max,
-            );
+            let (folder, reserve) = (config.data_dir.clone(), config.reserve_bytes_max);
+            let space = DiskSpace::new(folder, Arc::clone(&disk), reserve);
             let health = Arc::new(Health::new(config.node));
             let (coordination, mut coordinating) =
                 Coordination::start(config.node, session, &meta, network.as_ref());
@@ -338,7 +334,7 @@ impl ClusterNode {
                 config,
                 meta,
                 wal,
-                gauge,
+                gauge: Arc::default(),
                 clock,
             });
             cluster.remove_strangers().await?;

@@ -29,7 +29,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use meta::{Bucket, Catalog, Command, ReplicaSet, VnodePlace};
 use model::points::array_bytes;
-use model::{BucketId, DatabaseId, Points, ReplicaSetId, TableSchema};
+use model::{BucketId, DatabaseId, Points, ReplicaSetId, TableId, TableSchema};
 use replication::transport::copy_in_place;
 use tskv::wal::WAL_ENTRY_BYTES_MAX;
 use tskv::{Outcome, encode_write};
@@ -125,16 +125,8 @@ impl Cluster {
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            check_writable(&self.meta.catalog())?;
-            check_rows(&self.meta.catalog(), &made_for, &batches)?;
-            let replaceable =
-                batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
-            let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
-            quotas::check_new_buckets(self, database, &batches).await?;
-            let parts = self.place_all(database, batches, &made_for).await?;
+            let (parts, replaceable) = self.check_and_place(database, batches, &made_for).await?;
             let count = parts.len();
-            // Other nodes must know the buckets and columns of rows that are acknowledged.
-            self.meta.publish().await;
             let refused = self.write_parts(parts, consistency).await?;
             let Some(bucket) = refused.first().map(|part| part.bucket.id) else {
                 return self.check_not_replaced(&replaceable).await;
@@ -148,6 +140,49 @@ impl Cluster {
                 Ok(()) => self.check_not_replaced(&replaceable).await,
             }
         })
+    }
+
+    /// Like [`Cluster::write_for`], but stores rows only if they are one command. Otherwise it returns them, as it does
+    /// if their bucket has ended meanwhile.
+    ///
+    /// # Errors
+    /// As [`Cluster::write_for`].
+    pub fn write_whole(
+        self: &Arc<Self>,
+        database: DatabaseId,
+        (batches, made_for): (Vec<Points>, Arc<[Arc<TableSchema>]>),
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Result<Vec<Points>>> {
+        Box::pin(async move {
+            let (mut parts, replaceable) =
+                self.check_and_place(database, batches, &made_for).await?;
+            if parts.len() == 1 {
+                parts = self.write_parts(parts, consistency).await?;
+            }
+            if parts.is_empty() {
+                self.check_not_replaced(&replaceable).await?;
+            }
+            Ok(parts.iter().flat_map(|part| part.batches.clone()).collect())
+        })
+    }
+
+    /// Returns the parts of a write, and those of its tables that can be replaced meanwhile.
+    async fn check_and_place(
+        &self,
+        database: DatabaseId,
+        batches: Vec<Points>,
+        made_for: &Arc<[Arc<TableSchema>]>,
+    ) -> Result<(Vec<Arc<SetWrite>>, Vec<TableId>)> {
+        check_writable(&self.meta.catalog())?;
+        check_rows(&self.meta.catalog(), made_for, &batches)?;
+        let replaceable =
+            batches.iter().filter(|rows| self.is_replaceable(rows.table, rows.keyless));
+        let replaceable: Vec<_> = replaceable.map(|points| points.table).collect();
+        quotas::check_new_buckets(self, database, &batches).await?;
+        let parts = self.place_all(database, batches, made_for).await?;
+        // Other nodes must know the buckets and columns of rows that are acknowledged.
+        self.meta.publish().await;
+        Ok((parts, replaceable))
     }
 
     /// Makes the buckets that rows need, so that their replica sets can be locked. One that is about to end is waited for.

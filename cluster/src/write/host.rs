@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use model::BucketId;
 use replication::transport::transfer_time;
 use replication::{Bounds, told};
@@ -88,27 +89,29 @@ impl Handler for WriteRequest {
 
 impl Cluster {
     /// Proposes a command to a replica set that a vnode here leads, and returns the answer for its writer.
-    pub(crate) async fn propose_here(
-        &self,
-        hosted: &Arc<HostedVnode>,
+    pub(crate) fn propose_here<'a>(
+        &'a self,
+        hosted: &'a Arc<HostedVnode>,
         bucket: BucketId,
-        options: &ProposeOptions,
+        options: &'a ProposeOptions,
         command: Bytes,
-    ) -> Result<Response<WriteReply>> {
-        // Its vnode may be open only for a snapshot.
-        self.check_not_dropped(bucket)?;
-        if let Some(commit) = &options.commit
-            && let Some(transaction) = tskv::resolved_transaction(&command)
-        {
-            hosted.replica.vnode.note_commit_stamp(transaction, commit.clone());
-        }
-        let is_prepare = commit_step(&command) == Some(CommitStep::Prepare);
-        let (outcome, index) = self.propose_in_order(hosted, bucket, options, command).await?;
-        let mut response = self.proposed(outcome, index);
-        if is_prepare && let Response::Proposed { stamp, .. } = &mut response {
-            *stamp = Some((hosted.replica.stamps.last_stamp(), self.vnodes.session()));
-        }
-        Ok(response)
+    ) -> BoxFuture<'a, Result<Response<WriteReply>>> {
+        Box::pin(async move {
+            // Its vnode may be open only for a snapshot.
+            self.check_not_dropped(bucket)?;
+            if let Some(commit) = &options.commit
+                && let Some(transaction) = tskv::resolved_transaction(&command)
+            {
+                hosted.replica.vnode.note_commit_stamp(transaction, commit.clone());
+            }
+            let is_prepare = commit_step(&command) == Some(CommitStep::Prepare);
+            let (outcome, index) = self.propose_in_order(hosted, bucket, options, command).await?;
+            let mut response = self.proposed(outcome, index);
+            if is_prepare && let Response::Proposed { stamp, .. } = &mut response {
+                *stamp = Some((hosted.replica.stamps.last_stamp(), self.vnodes.session()));
+            }
+            Ok(response)
+        })
     }
 
     /// Returns the code of a command's outcome and the index of its entry. Where it is enough that the command is

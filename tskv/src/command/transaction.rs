@@ -85,7 +85,7 @@ fn take_part(reader: &mut Reader<'_>) -> Decoded<Prepare> {
 
 /// Returns which part a `prepare` is, without decoding its changes.
 pub(crate) fn prepare_of(command: &[u8]) -> Option<Prepare> {
-    let body = command.get(HEAD_BYTES..).filter(|_| command[1] == PREPARE)?;
+    let body = command.get(HEAD_BYTES..).filter(|_| command.get(1) == Some(&PREPARE))?;
     let reader = &mut Reader::new(body);
     take_commands(reader).and_then(|_| take_part(reader)).ok()
 }

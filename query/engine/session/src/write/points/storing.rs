@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use cluster::{ChangeScope, Consistency, RowChanges, Transaction, UncommittedChange};
 use execution::storage_error::storage_error;
-use model::Points;
 use model::sqlstate::STATEMENT_COMPLETION_UNKNOWN;
+use model::{Points, TableSchema};
 use runtime::database::QueryRuntime;
 use runtime::database::commit_groups::{self, Append, KeyRule, Outcome};
 use runtime::database::row_changes::points_bytes;
@@ -52,8 +52,11 @@ pub async fn store(
             running.check()?;
             running.has_sent_rows.store(true, Ordering::Release);
         }
-        write(runtime, target, points).await?;
-    } else {
+        let (rows, consistency) = ((points, made_for(target)), target.intake.consistency);
+        let left = runtime.cluster().write_whole(target.database.id, rows, consistency);
+        points = left.await.map_err(storage_error)?;
+    }
+    if !points.is_empty() {
         Box::pin(commit(runtime, target, points)).await.map_err(with_hint)?;
     }
     sizes.into_iter().for_each(|size| target.intake.count(target.database.id, size));
@@ -123,9 +126,13 @@ fn after_stored_batches(error: Error, stored_count: usize) -> Error {
 }
 
 async fn write(runtime: &QueryRuntime, target: &Target, points: Vec<Points>) -> Result<()> {
-    let rows = (points, Arc::from([Arc::clone(&target.table)]));
+    let rows = (points, made_for(target));
     let written = runtime.cluster().write_for(target.database.id, rows, target.intake.consistency);
     written.await.map_err(storage_error)
+}
+
+fn made_for(target: &Target) -> Arc<[Arc<TableSchema>]> {
+    Arc::from([Arc::clone(&target.table)])
 }
 
 /// Returns whether rows are known to be one command for one replica set. It creates the buckets
@@ -139,7 +146,7 @@ async fn is_one_command(
     if batch.rows() == 1 {
         return Ok(true);
     }
-    // A command is split again if its bucket ends, and a client would repeat the stored part.
+    // A commit can find out its outcome after an election, and these rows cannot be sent twice.
     if target.table.keyless && batch.series.len() > 1 {
         return Ok(false);
     }
