@@ -70,6 +70,16 @@ class AllOrNothing(unittest.TestCase):
         self.assertEqual(self.count(), 0)
         self.copy(csv(LARGE_ROWS, 1))
         self.assertEqual(self.count(), LARGE_ROWS)
+        usage = self.db.execute("SELECT value FROM usage_schema.coord_rows_in WHERE database = 'd'")
+        self.assertEqual(usage.fetchall(), [(LARGE_ROWS,)])
+
+    def test_an_unsorted_copy_gives_defaults_to_more_rows_than_a_transaction_can_read_back(self):
+        self.db.execute("CREATE TABLE wide (v BIGINT DEFAULT 7, note STRING, TAGS(host))")
+        self.db.execute(f"INSERT INTO wide (time, host, v) VALUES (to_timestamp({START}), 'h59', 1)")
+        with self.db.cursor().copy("COPY wide (time, host, note) FROM STDIN (FORMAT csv)") as copy:
+            for host in range(60):
+                copy.write("".join(f"{(START + second) * 10**9},h{host},{NOTE}\n" for second in range(100)))
+        self.assertEqual(self.db.execute("SELECT v, count(*) FROM wide GROUP BY v ORDER BY v").fetchall(), [(1, 1), (7, 5_999)])
 
     def test_an_import_with_a_bad_last_line_stores_nothing(self):
         path = "/api/v1/import?db=d&table=t&name=t.csv"

@@ -143,6 +143,11 @@ impl Vnode {
         self.state.lock().prepared.0.values().map(|parts| parts.new_series.len()).sum()
     }
 
+    /// Returns the bytes of the prepared commands that are yet to be applied.
+    pub fn prepared_bytes(&self) -> usize {
+        self.state.lock().prepared.0.values().map(Parts::unapplied_bytes).sum()
+    }
+
     /// Returns a number that grows with each step in which a large transaction is applied.
     pub fn applied_parts(&self, transactions: &[TransactionId]) -> usize {
         let state = self.state.lock();

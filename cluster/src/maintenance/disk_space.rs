@@ -13,6 +13,7 @@ use model::VnodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tskv::disk::Disk;
+use tskv::{CommitStep, commit_step};
 
 use crate::Cluster;
 use crate::error::{Error, Result};
@@ -34,6 +35,8 @@ const FILLING_BYTES: u64 = 10 << 30;
 /// than a disk can write meanwhile. A disk with less room is measured for each write.
 const MEASUREMENT_AGE_MAX: Duration = Duration::from_millis(100);
 const MARGIN_BYTES: u64 = 2 << 30;
+/// A `prepare` of this size needs room for all prepared rows too.
+const COUNTED_PREPARE_BYTES_MIN: usize = 64 << 10;
 
 /// What a node knows of the room on its disk.
 #[derive(Debug)]
@@ -188,8 +191,14 @@ impl Cluster {
     /// # Errors
     /// `DiskFull`.
     pub(crate) fn admit_rows(&self, bytes: usize) -> Result<Arriving<'_>> {
+        self.admit_beside(bytes, 0)
+    }
+
+    /// Does the same beside prepared rows, which nothing can refuse when they are resolved.
+    fn admit_beside(&self, bytes: usize, prepared_bytes: usize) -> Result<Arriving<'_>> {
         let arriving = Arriving { space: &self.space, bytes };
-        let bytes = self.space.arriving_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
+        let bytes =
+            self.space.arriving_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes + prepared_bytes;
         // Twice: rows that are longer than a segment make it larger, and then they are in memory.
         let wanted = (self.gauge.bytes() + 2 * bytes) as u64 + self.config.wal.segment_bytes;
         let lacks = self.space.lacks(wanted);
@@ -215,13 +224,25 @@ impl Cluster {
     /// Refuses a command for which the disk or the log has no room.
     pub(crate) fn admit_command(&self, command: &[u8]) -> Result<Option<Arriving<'_>>> {
         let arriving = if tskv::adds_rows(command) {
-            Some(self.admit_rows(command.len())?)
+            Some(self.admit_beside(command.len(), self.prepared_bytes_with(command))?)
         } else {
             self.make_room();
             None
         };
         self.wal.admit()?;
         Ok(arriving)
+    }
+
+    /// Returns the bytes that are prepared on this node after a large `prepare`. Any other command is spared the count.
+    fn prepared_bytes_with(&self, command: &[u8]) -> usize {
+        if command.len() < COUNTED_PREPARE_BYTES_MIN
+            || commit_step(command) != Some(CommitStep::Prepare)
+        {
+            return 0;
+        }
+        let open = self.vnodes.open_now();
+        open.iter().map(|(_, hosted)| hosted.replica.vnode.prepared_bytes()).sum::<usize>()
+            + command.len()
     }
 
     /// Returns whether there is no room for any rows, or still none for those that were refused last.

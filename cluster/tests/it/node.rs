@@ -379,11 +379,14 @@ async fn beside_a_drop<F: Future>(node: &TestNode, work: F) -> F::Output {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_goes_on_without_a_bucket_that_expires_meanwhile() {
+async fn a_scan_goes_on_beside_a_bucket_that_expires_meanwhile() {
     let folder = tempfile::tempdir().unwrap();
     let node = with_closed_buckets(folder.path()).await;
     let rows = beside_a_drop(&node, node.rows()).await.unwrap();
-    assert_eq!(rows, (0..19).map(|day| ((day * DAY_NS, day), 1)).collect());
+    // Its snapshot has the bucket, unless the scan took so long that it began again.
+    let days = |count| BTreeMap::from_iter((0..count).map(|day| ((day * DAY_NS, day), 1)));
+    assert!(rows == days(20) || rows == days(19), "{rows:?}");
+    assert_eq!(node.rows().await.unwrap(), days(19));
     node.stop().await;
 }
 

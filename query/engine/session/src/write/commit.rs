@@ -68,8 +68,18 @@ pub fn commit(session: &Arc<Session>) -> BoxFuture<'_, Result<()>> {
             let needs_catalog = !transaction.catalog.is_empty() || lock_term.is_some();
             session.refuse_cancel()?;
             session.transaction.lock().may_be_committed = true;
+            let waits = held.is_large() && session.settings.lock().lock_timeout().is_none();
             let error = match session.store_transaction(transaction).await {
-                Ok(()) => return Ok(()),
+                Ok(()) => {
+                    held.count_usage();
+                    return Ok(());
+                }
+                // Another load may take long to commit, and this one must not be thrown away for that.
+                Err(cluster::Error::Locked { .. }) if waits => {
+                    session.transaction.lock().may_be_committed = false;
+                    session.allow_cancel();
+                    continue;
+                }
                 Err(cluster::Error::LockLost) if attempts < ATTEMPTS => None,
                 // Only its own lookup, under the locks, tells whether a key is really taken.
                 Err(cluster::Error::ConditionFailed | cluster::Error::Busy) if asks_leaders => {

@@ -23,7 +23,7 @@ use crate::write::bind::{Binder, Triggers};
 use crate::write::conflict::Proposal;
 use crate::write::points::{self, Target};
 use crate::write::returned::rows_of;
-use crate::write::series::{InTransaction, stored_key};
+use crate::write::series::{InTransaction, find_committed, stored_key};
 
 /// A transaction with so many checks gets no more for defaults, because each takes memory.
 const CHECKS_MAX: usize = 10_000;
@@ -72,7 +72,13 @@ async fn split_by_keys(
 ) -> Result<Vec<Points>> {
     let (table, key) = (&target.table, stored_key(&target.table));
     let rows = rows_of(table, std::slice::from_ref(points))?;
-    let present = InTransaction(session).find(table, &key, &rows).await?;
+    // The earlier rows of a load got their defaults too, and may be too many to read.
+    let has_no_other_changes = target.intake.holder.as_ref().is_some_and(|holder| holder.is_first)
+        && !session.settings.lock().is_serializable();
+    let present = match has_no_other_changes {
+        true => find_committed(session, table, &rows).await?,
+        false => InTransaction(session).find(table, &key, &rows).await?,
+    };
     let keys_of = |rows: &RecordBatch| series_keys(rows.project(&key)?.columns(), true);
     let (keys, taken) = (keys_of(&rows)?, keys_of(&present)?);
     let taken: HashSet<&[u8]> = taken.iter().flatten().collect();

@@ -24,6 +24,7 @@ use values::floats::with_one_nan;
 use writer::series::{EqualRows, Key, Replacement, SeriesStore, is_key};
 use writer::{ChangedRows, in_stored_form, stale};
 
+use self::keys::Moment;
 use crate::state::Session;
 use crate::state::hidden_rows::ReadingExpired;
 use crate::state::transaction::checks::{Expected, Matched, NewKeys, Reading};
@@ -101,7 +102,9 @@ impl SeriesStore for Buffer<'_> {
         Box::pin(async move {
             let found = match &self.present {
                 Some(present) => present.clone(),
-                None => keys::find(self.session, self.target, columns, rows).await?,
+                None => {
+                    keys::find(self.session, self.target, columns, rows, Moment::Newest).await?
+                }
             };
             if found.num_rows() > 0 {
                 self.found.lock().push(found.clone());
@@ -194,7 +197,7 @@ impl SeriesStore for InTransaction<'_> {
             let is_serializable = self.0.settings.lock().is_serializable();
             let log = Arc::clone(&self.0.transaction.lock().checks.unrepeatable);
             let _reading = if is_serializable { reading.logging_to(log) } else { reading };
-            keys::find(self.0, &target, columns, rows).await
+            keys::find(self.0, &target, columns, rows, Moment::Newest).await
         })
     }
 
@@ -242,6 +245,16 @@ impl SeriesStore for InTransaction<'_> {
 /// Returns the target of all columns of a table, which must still have this definition.
 pub(super) fn whole_target(session: &Session, table: &TableSchema) -> Result<Target> {
     current_target(session, table, Arc::from(table.columns.as_slice()))
+}
+
+/// Returns the committed rows that have the time and the tags of some rows.
+pub(super) async fn find_committed(
+    session: &Arc<Session>,
+    table: &TableSchema,
+    rows: &RecordBatch,
+) -> Result<RecordBatch> {
+    let target = whole_target(session, table)?;
+    keys::find(session, &target, &stored_key(table), rows, Moment::Committed).await
 }
 
 /// Does [`whole_target`] for a caller that has a copy of the columns.
@@ -329,7 +342,7 @@ pub(super) async fn changes_if_unchanged(
     rows: &Replacement,
 ) -> Result<Vec<UncommittedChange>> {
     let (target, mut old) = (whole_target(session, table)?, EqualRows::new(&rows.old)?);
-    old.pair(&keys::find(session, &target, &stored_key(table), &rows.old).await?)?;
+    old.pair(&keys::find(session, &target, &stored_key(table), &rows.old, Moment::Newest).await?)?;
     if old.unpaired_max() > 0 {
         return Err(stale());
     }

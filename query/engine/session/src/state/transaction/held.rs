@@ -14,6 +14,7 @@ use model::sqlstate::OUT_OF_MEMORY;
 use model::{DatabaseId, Points, TableId, TableSchema};
 use parking_lot::{Mutex, MutexGuard};
 use runtime::database::row_changes::{bytes_of, merged, points_of};
+use runtime::database::usage::WriteUsage;
 use values::error::{Error, Result};
 
 /// The most bytes that a transaction holds in memory.
@@ -53,12 +54,15 @@ struct State {
     first_catalog: Arc<meta::Catalog>,
     /// The strongest setting of any change.
     consistency: Consistency,
+    /// The inserted rows and their bytes, which count as usage once they are committed.
+    inserted: Vec<(WriteUsage, DatabaseId, (u64, u64))>,
 }
 
 /// A place in the list of changes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Position {
     pub count: usize,
+    inserted_count: usize,
 }
 
 /// A statement's right to add changes. It ends with a rollback, which a task of a failed COPY may outlive.
@@ -66,6 +70,8 @@ pub(crate) struct Position {
 pub struct Holder {
     pub(crate) held: Arc<WriteSet>,
     epoch: u64,
+    /// Whether the transaction had no changes before the statement.
+    pub(crate) is_first: bool,
 }
 
 impl WriteSet {
@@ -82,6 +88,7 @@ impl WriteSet {
             tables: HashMap::new(),
             first_catalog,
             consistency: Consistency::default(),
+            inserted: Vec::new(),
         }))
     }
 
@@ -132,13 +139,20 @@ impl WriteSet {
     pub(super) fn truncate(&self, position: Position) {
         let mut state = self.0.lock();
         state.truncate(position);
+        state.inserted.truncate(position.inserted_count);
         state.epoch += 1;
+    }
+
+    /// Counts the inserted rows of a transaction that has committed.
+    pub(crate) fn count_usage(&self) {
+        let inserted = std::mem::take(&mut self.0.lock().inserted);
+        inserted.into_iter().for_each(|(usage, database, size)| usage.count(database, size));
     }
 }
 
 impl State {
     fn seal(&mut self) -> Position {
-        self.sealed = Position { count: self.changes.len() };
+        self.sealed = Position { count: self.changes.len(), inserted_count: self.inserted.len() };
         self.sealed
     }
 
@@ -180,8 +194,27 @@ impl State {
 
 impl Holder {
     pub(super) fn new(held: Arc<WriteSet>) -> Self {
-        let epoch = held.0.lock().epoch;
-        Self { held, epoch }
+        let state = held.0.lock();
+        let (epoch, is_first) = (state.epoch, state.changes.is_empty());
+        drop(state);
+        Self { held, epoch, is_first }
+    }
+
+    /// Notes inserted rows and their bytes for [`WriteSet::count_usage`].
+    pub(crate) fn note_usage(
+        &self,
+        usage: &WriteUsage,
+        database: DatabaseId,
+        size: (u64, u64),
+    ) -> Result<()> {
+        let state = &mut *self.state()?;
+        match state.inserted.get_mut(state.sealed.inserted_count..).and_then(<[_]>::last_mut) {
+            Some((last, of, sum)) if (last.user, *of) == (usage.user, database) => {
+                *sum = (sum.0 + size.0, sum.1 + size.1);
+            }
+            _ => state.inserted.push((usage.clone(), database, size)),
+        }
+        Ok(())
     }
 
     /// Adds changes; `shared` is the committed catalog.

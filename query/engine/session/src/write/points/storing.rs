@@ -48,13 +48,14 @@ pub async fn store(
     }
     let sizes = admit_rows(runtime, target, &points).await?;
     if is_one_command(runtime, target, &points).await? {
-        if let Some(running) = target.intake.running.upgrade() {
-            running.check()?;
-            running.has_sent_rows.store(true, Ordering::Release);
-        }
+        let running = target.intake.running.upgrade();
+        running.iter().try_for_each(|running| running.check())?;
+        let has_sent = running.as_ref().map(|running| &running.has_sent_rows);
+        let had_sent = has_sent.is_some_and(|flag| flag.swap(true, Ordering::AcqRel));
         let (rows, consistency) = ((points, made_for(target)), target.intake.consistency);
         let left = runtime.cluster().write_whole(target.database.id, rows, consistency);
         points = left.await.map_err(storage_error)?;
+        has_sent.inspect(|flag| flag.store(had_sent || points.is_empty(), Ordering::Release));
     }
     if !points.is_empty() {
         Box::pin(commit(runtime, target, points)).await.map_err(with_hint)?;
@@ -88,12 +89,15 @@ async fn hold(
     points: Vec<Points>,
 ) -> Result<()> {
     let consistency = consistency_of(&target.table, target.intake.consistency)?;
-    for size in admit_rows(runtime, target, &points).await? {
-        target.intake.count(target.database.id, size);
-    }
+    let sizes = admit_rows(runtime, target, &points).await?;
     let (catalog, changes) = (runtime.catalog(), writes(target.database.id, points));
     check_unaltered(&catalog, &target.table)?;
     holder.add_inserted(runtime.cluster(), changes, &catalog, consistency).await?;
+    if let Some(usage) = &target.intake.usage {
+        sizes
+            .into_iter()
+            .try_for_each(|size| holder.note_usage(usage, target.database.id, size))?;
+    }
     holder.spill(runtime.cluster()).await
 }
 

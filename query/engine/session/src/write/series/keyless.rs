@@ -18,7 +18,7 @@ use model::{Points, TableId, ValueType};
 use values::error::{Error, Result};
 use writer::series::{EqualRows, Gathered};
 
-use super::keys::for_each_found;
+use super::keys::{Moment, for_each_found};
 use super::points_of;
 use crate::state::Session;
 use crate::state::hidden_rows::ReadingExpired;
@@ -94,7 +94,7 @@ async fn staying(
         points_of(target, &found, &|_| true).map(|points| staying.extend(points))
     };
     let time = old.schema_ref().index_of(target.table.time_name())?;
-    for_each_found(session, target, &[time], old, &mut take).await?;
+    for_each_found(session, target, &[time], old, Moment::Newest, &mut take).await?;
     Ok(staying)
 }
 
@@ -125,7 +125,7 @@ async fn unseen(
         Ok::<_, Error>(())
     };
     let time = old.schema_ref().index_of(target.table.time_name())?;
-    for_each_found(session, target, &[time], old, &mut take).await?;
+    for_each_found(session, target, &[time], old, Moment::Newest, &mut take).await?;
     Ok(unseen)
 }
 

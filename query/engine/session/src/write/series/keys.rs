@@ -26,10 +26,12 @@ use crate::state::transaction::snapshot::ReadingNewest;
 use crate::write::points::Target;
 use crate::write::series::stored_key;
 
-/// Which rows a transaction with a snapshot looks at.
+/// Which rows a transaction looks at.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Moment {
+pub(super) enum Moment {
     Newest,
+    /// The newest rows, without the changes of the transaction.
+    Committed,
     Snapshot,
 }
 
@@ -48,8 +50,9 @@ async fn read(
     if cluster::history_age(&catalog, table).is_some() {
         rows = rows.with_hidden_rows();
     }
-    let _newest = (moment == Moment::Newest).then(|| ReadingNewest::begin(session));
-    let context = session.scan_context(session.transaction_scans());
+    let _newest = (moment != Moment::Snapshot).then(|| ReadingNewest::begin(session));
+    let own = (moment != Moment::Committed).then(|| session.transaction_scans()).flatten();
+    let context = session.scan_context(own);
     let options = ReadOptions {
         context: Some(Arc::clone(&context)),
         from: session.settings.lock().read_from(),
@@ -85,6 +88,7 @@ pub(super) async fn for_each_found(
     target: &Target,
     key: &[usize],
     rows: &RecordBatch,
+    moment: Moment,
     take: &mut (dyn FnMut(RecordBatch) -> Result<()> + Send),
 ) -> Result<()> {
     if rows.num_rows() == 0 {
@@ -95,8 +99,7 @@ pub(super) async fn for_each_found(
     let keys_of = |rows: &RecordBatch| series_keys(rows.project(&compared)?.columns(), true);
     let keys = keys_of(rows)?;
     let wanted: HashSet<&[u8]> = keys.iter().flatten().collect();
-    let mut stream =
-        coalesce_batches(read_whole(session, target, key, rows, Moment::Newest).await?);
+    let mut stream = coalesce_batches(read_whole(session, target, key, rows, moment).await?);
     while let Some(found) = stream.try_next().await? {
         let found = in_schema(rows.schema_ref(), found.columns(), found.num_rows())?;
         let are_wanted = BooleanArray::from_unary(&keys_of(&found)?, |key| wanted.contains(key));
@@ -129,10 +132,11 @@ pub(super) async fn find(
     target: &Target,
     key: &[usize],
     rows: &RecordBatch,
+    moment: Moment,
 ) -> Result<RecordBatch> {
     let (mut size, mut all) = (Gathered::default(), Vec::new());
     let mut take = |found: RecordBatch| size.add(&found, "a change").map(|()| all.push(found));
-    for_each_found(session, target, key, rows, &mut take).await?;
+    for_each_found(session, target, key, rows, moment, &mut take).await?;
     Ok(concat_batches(rows.schema_ref(), &all)?)
 }
 
@@ -143,7 +147,7 @@ pub(super) async fn find_equal(
     key: &[usize],
     rows: &RecordBatch,
 ) -> Result<RecordBatch> {
-    let found = find(session, target, key, rows).await?;
+    let found = find(session, target, key, rows, Moment::Newest).await?;
     let keys_of = |rows: &RecordBatch| series_keys(rows.project(key)?.columns(), false);
     let (wanted, keys) = (keys_of(rows)?, keys_of(&found)?);
     let wanted: HashSet<&[u8]> = wanted.iter().flatten().collect();
