@@ -34,12 +34,12 @@ impl Connection {
     pub(crate) async fn on_copy_done(
         &self,
         client: &mut Socket,
-        is_extended: bool,
+        ends_request: bool,
     ) -> PgWireResult<()> {
         let Some(rows) = self.copy.lock().await.take() else { return Ok(()) };
         let stored = rows.finish().await.map_err(|error| self.statement_error(error))?;
-        // A pipeline commits at its Sync.
-        if !is_extended {
+        // Some drivers report success at the command tag, so the commit comes first unless a pipeline goes on.
+        if ends_request {
             self.commit_implicit(client).await?;
         }
         self.send_asides(client).await?;

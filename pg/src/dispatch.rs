@@ -39,7 +39,7 @@ pub(crate) async fn dispatch(
             Box::pin(connection.login(socket, message)).await
         }
         (&State::CopyInProgress(is_extended), message) => {
-            Box::pin(during_copy(connection, message, socket, is_extended)).await
+            Box::pin(during_copy(connection, message, socket, inbox, is_extended)).await
         }
         (_, Message::Sync(_)) => {
             inbox.pace = Pace::default();
@@ -65,12 +65,14 @@ async fn during_copy(
     connection: &Connection,
     message: Message,
     socket: &mut Socket,
+    inbox: &mut Inbox,
     is_extended: bool,
 ) -> PgWireResult<()> {
     match message {
         Message::CopyData(data) => connection.on_copy_data(data).await,
         Message::CopyDone(_) => {
-            connection.on_copy_done(socket, is_extended).await?;
+            let ends_request = !is_extended || inbox.is_sync_next(socket).await;
+            connection.on_copy_done(socket, ends_request).await?;
             socket.set_state(State::ReadyForQuery);
             if is_extended {
                 // The pipeline goes on until its Sync.
