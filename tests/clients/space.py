@@ -133,6 +133,8 @@ class FullDisk(Disks):
 
     def setUp(self):
         super().setUp()
+        # The commit of the load needs room for several times its rows. The log keeps the segments of a small disk.
+        subprocess.run(["mount", "-o", "remount,size=192m", self.disk], check=True)
         self.create("t", 120_000, hashes=5)
         self.db.execute("CREATE INDEX ON t (n)")
         self.db.execute("COMPACT DATABASE d")
